@@ -93,19 +93,38 @@ async def _prepare_and_close(request) -> None:
 
 
 @pytest.mark.nightly
-@pytest.mark.usefixtures("engine")
-def test_requests_to_a_port_that_only_the_teams_stack_publishes_are_rejected(corner: Sandbox) -> None:
+def test_requests_to_a_port_that_only_the_teams_stack_publishes_are_rejected(engine: PrivateEngine, corner: Sandbox) -> None:
     """The port may come from an override file. A container of another project only causes a warning."""
     text = "name: %s\nservices: {a: %s}"
     with running_project(corner.folder, mesh_of("[a]"), text % ("staging", shell_service("true", "ports: ['80:8080']"))):
+        address = engine.docker(
+            "inspect", "-f", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", "staging-a-1"
+        ).strip()
         for project, check, code in (
             ("staging", "tcp: {address: 'localhost:80'}", 2),
             ("staging", "http: {url: 'http://127.0.0.1/hostname'}", 2),
             ("staging", "http: {url: 'http://[::1]:80?a=b'}", 2),
+            ("staging", "command: [redis-cli, -p, '80', ping]", 2),
+            ("staging", "command: [curl, localhost]", 0),
+            ("staging", f"tcp: {{address: '{address}:8080'}}", 2),
             ("other", "http: {url: 'http://localhost'}", 0),
         ):
             (corner.folder / "compose.yaml").write_text(text % (project, shell_service("true")))
             step, more = "{fault: kill, target: {count: 1}, hold: 2s}", f"  served: {{probe: {{{check}}}}}"
             write_scenario(corner.folder, step, "{stay: served, during: hold}", more=more)
             result, output, warnings = corner.command("plan")
-            assert (result, "the container staging-a-1" in output + warnings) == (code, True), output + warnings
+            mention = "your own stack" if "command" in check else "the container staging-a-1"
+            assert (result, mention in output + warnings) == (code, True), output + warnings
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(("fault", "member", "code"), [("kill", "node-1", 0), ("pause", "node-1", 1), ("pause", "node-3", 1)])
+def test_a_service_name_leads_to_every_running_replica(corner: Sandbox, fault: str, member: str, code: int) -> None:
+    """Docker's DNS server drops a stopped replica, but keeps a frozen one."""
+    probe = "  served: {probe: {http: {url: 'http://node:8080/hostname'}, timeout: 1s, every: 1s, need: all}}"
+    step = f"{{fault: {fault}, target: {{names: [{member}]}}, hold: 10s}}"
+    with running_project(corner.folder):
+        write_scenario(corner.folder, step, "{stay: served, during: hold, tolerate: 3s}", more=probe)
+        run = corner.run("trial")
+        assert run.ended(within=180) == code, run.said()

@@ -312,3 +312,14 @@ def test_a_persistent_environment_shows_usable_addresses_and_missing_containers(
     code, _, said = corner.command("run", "--env", "mesh")
     assert (code, "has no container for a" in said, "env down mesh" in said) == (2, True, True), said
     assert corner.command("env", "down", "mesh")[0] == 0
+
+
+@pytest.mark.nightly
+def test_plan_warns_of_what_an_oom_kill_can_change(corner: Sandbox) -> None:
+    """Docker's own restart can change the address, and empties a tmpfs."""
+    service = shell_service("true", "restart: always", "tmpfs: /cache")
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {service}}}"):
+        for fault, warns in (("memory-pressure, with: {left: 8mb}", True), ("pause", False)):
+            write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 1s}}", RECOVERS)
+            _, _, warnings = corner.command("plan")
+            assert ("IP address" in warnings, "tmpfs" in warnings) == (warns, warns), warnings

@@ -12,6 +12,7 @@ import errno
 import ipaddress
 import json
 import socket
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -22,7 +23,6 @@ import httpx2
 
 from meshkit_chaos.environments.kinds.compose.containers import (
     HOST_PORTS_LABEL,
-    NAMES_LABEL,
     Container,
     ProjectContainers,
     to_member_name,
@@ -99,22 +99,20 @@ def _attribute_to_engine() -> Iterator[None]:
         raise
 
 
-def _find_addressee(
+def _find_addressees(
     listed: Mapping[str, Container], host: str, port: int, location: EngineLocation
-) -> tuple[Container | None, int]:
-    """Return the container and port that an address would reach under ``compose up``.
+) -> tuple[list[Container], int]:
+    """Return the containers and the port that an address would reach under ``compose up``.
 
     A port that the Compose file publishes means the run's container, and never the team's own copy of that service.
     """
     if to_member_name(host) in listed:
-        return listed[to_member_name(host)], port
+        return [listed[to_member_name(host)]], port
     for container in sorted(listed.values(), key=lambda one: not one.up):
         target = json.loads(container.labels.get(HOST_PORTS_LABEL, "{}")).get(str(port))
         if target and (host == location.host or (not location.remote and is_this_machine(host))):
-            return container, target
-        if host in container.labels.get(NAMES_LABEL, "").lower().split():
-            return container, port
-    return None, port
+            return [container], target
+    return [listed[name] for name in sorted(listed) if host.lower() in listed[name].host_names], port
 
 
 class ContainerRoutes(HostLocation):
@@ -128,6 +126,7 @@ class ContainerRoutes(HostLocation):
         self._containers = containers
         self._location: EngineLocation | None = None
         self._remembered = False
+        self._connections: Counter[str] = Counter()
         self._listening: dict[tuple[str, int], str] = {}
 
     def remembered(self) -> ContainerRoutes:
@@ -140,24 +139,26 @@ class ContainerRoutes(HostLocation):
         self._location = self._location or await locate_engine(self._containers.engine)
         return self._location
 
-    async def resolve(self, host: str, port: int) -> tuple[str, int]:
+    async def resolve(self, host: str, port: int, *, turn: int = 0) -> tuple[str, int]:
         """Return the reachable address for a container's name and port. Other hosts are returned unchanged.
 
         Raises EnvironmentProblem. A stopped container is never tried, because its address may now belong to another container.
+        ``turn`` selects one of several replicas with that name, as Docker's DNS server would.
         """
         with _attribute_to_engine():
             location = await self.location()
-            for max_age_s in _LISTING_AGES_S:
-                listed = (self._remembered and self._containers.last_running) or await self._containers.recently_listed(
-                    max_age_s
-                )
-                container, target = _find_addressee(listed, host, port, location)
-                if container is not None and container.up:
+            listed = self._containers.last_running if self._remembered else {}
+            found, target = _find_addressees(listed, host, port, location)
+            for max_age_s in _LISTING_AGES_S if not listed or len(found) > 1 else ():
+                listed = await self._containers.recently_listed(max_age_s)
+                found, target = _find_addressees(listed, host, port, location)
+                if len(found) == 1 and found[0].up:
                     break
-            port = target
-            if container is None and host not in self._containers.members:
+            running, port = [one for one in found if one.up], target
+            container = running[turn % len(running)] if running else None
+            if not found and host not in self._containers.members:
                 return host, port
-            if container is not None and container.up and container.shared_network.startswith("container:"):
+            if container is not None and container.shared_network.startswith("container:"):
                 owner = container.shared_network.removeprefix("container:")
                 container = next((one for one in listed.values() if one.id == owner), None)
                 container = container or await self._containers.find_by_id(owner)
@@ -193,13 +194,15 @@ class ContainerRoutes(HostLocation):
     async def connect(self, host: str, port: int) -> Streams:
         """Connect to a container. A slow attempt is checked afterwards, because its address may have a new owner by then."""
         now = asyncio.get_running_loop().time
+        turn = self._connections[host]
+        self._connections[host] += 1
         try:
-            address = await self.resolve(host, port)
+            address = await self.resolve(host, port, turn=turn)
             started = now()
             streams = await super().connect(*address)
             with ExitStack() as on_error:
                 on_error.callback(streams[1].close)
-                if now() - started > _SLOW_CONNECTION_S and await self.resolve(host, port) != address:
+                if now() - started > _SLOW_CONNECTION_S and await self.resolve(host, port, turn=turn) != address:
                     raise OSError(errno.ECONNRESET, f"the container of {host} no longer has the address {address[0]}")
                 on_error.pop_all()
         except EnvironmentProblem as error:

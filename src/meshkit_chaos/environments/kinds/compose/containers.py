@@ -108,6 +108,12 @@ class Container:
         return str(self.facts["Name"]).lstrip("/")
 
     @property
+    def host_names(self) -> set[str]:
+        """The names by which other containers reach this one, in lower case. A listing has no aliases of the user's own."""
+        names = (*self.labels.get(NAMES_LABEL, "").split(), self.labels.get(SERVICE_LABEL, ""), *self.facts.get("Names", ()))
+        return {name.lstrip("/").lower() for name in names}
+
+    @property
     def network_references(self) -> tuple[str, str]:
         """The ``shared_network`` values by which other containers can refer to this container's network namespace."""
         return f"container:{self.id}", f"container:{self.name}"

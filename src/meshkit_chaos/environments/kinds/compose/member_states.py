@@ -92,19 +92,24 @@ def describe_settings(
 def describe_restart_risks(
     containers: Mapping[str, Container], members: Collection[str], plans: Collection[Plan]
 ) -> Iterator[str]:
-    """Yield warnings about the host ports and addresses that members may lose when a plan restarts them."""
+    """Yield warnings about the host ports, addresses and data that members may lose when a plan restarts them."""
 
     def has_changing_port(name: str) -> bool:
         ports = (containers[name].facts["HostConfig"]["PortBindings"] or {}).values()
         return any(len(parse_port_range(one["HostPort"])) != 1 for bindings in ports for one in bindings or ())
 
+    def has_tmpfs(name: str) -> bool:
+        facts = containers[name].facts
+        return bool(facts["HostConfig"].get("Tmpfs")) or any(mount["Type"] == "tmpfs" for mount in facts["Mounts"] or ())
+
     def may_take_an_address(name: str) -> bool:
         one = containers[name]
         restarts = one.exit_status is None and one.facts["HostConfig"]["RestartPolicy"]["Name"] not in {"", "no"}
         dynamic = {key for key, network in one.networks.items() if not (network.get("IPAMConfig") or {}).get("IPv4Address")}
-        return restarts and any(dynamic & containers[member].networks.keys() for member in members if member != name)
+        return restarts and any(dynamic & containers[member].networks.keys() for member in members if exits or member != name)
 
     exits = any(node.step.may_exit for plan in plans for node in plan.nodes if isinstance(node, InjectNode))
+    exits = exits or any(uses_action(plan, "limit-memory") or uses_action(plan, "hit-process") for plan in plans)
     if not exits and not any(uses_action(plan, "start") for plan in plans):
         return
     stops = exits or any(uses_action(plan, "kill") or uses_action(plan, "stop") for plan in plans)
@@ -113,6 +118,8 @@ def describe_restart_risks(
             f"if Docker restarts {' or '.join(names)} while a member is down, that member can lose its IP address, and the run "
             "ends dirty; to prevent that, give each service an `ipv4_address`, or test a copy with `compose.files`"
         )
+    if names := list(filter(has_tmpfs, members)):
+        yield f"a restart of {' or '.join(names)} empties its tmpfs mounts"
     if names := list(filter(has_changing_port, members)):
         yield (
             f"Docker gives {', '.join(names)} new host ports at every start, so your clients may lose a restarted member; "

@@ -83,13 +83,29 @@ def _port_owners(running: Sequence[Container]) -> dict[int, Container]:
 def find_outside_requests(
     addresses: Iterable[tuple[str, str]], running: Sequence[Container], *, published: Collection[int]
 ) -> dict[str, Container]:
-    """Return the containers that requests to this machine would reach, because the run's files do not publish their port."""
-    owners = {str(port): owner for port, owner in _port_owners(running).items() if port not in published}
+    """Return the containers that requests would reach by IP address, or by a port that the run's files do not publish."""
+    by_port = {str(port): owner for port, owner in _port_owners(running).items() if port not in published}
+    by_address = {address: container for container in running for address in container.addresses}
     return {
-        f"{host}:{port}": owners[port]
+        f"{host}:{port}": by_address.get(host) or by_port[port]
         for host, port in addresses
-        if port in owners and "${" not in host and is_this_machine(host)
+        if host in by_address or (port in by_port and "${" not in host and is_this_machine(host))
     }
+
+
+def ports_of_stack(running: Sequence[Container], project: str) -> set[int]:
+    """Return the host ports that the team's own copy of the project publishes now."""
+    return {port for port, owner in _port_owners(running).items() if owner.labels.get(PROJECT_LABEL) == project}
+
+
+def describe_unaddressed_commands(commands: Iterable[CommandUse], ports: Collection[int]) -> Iterator[str]:
+    """Warn about commands that may use a default or built-in address, as ``redis-cli ping`` does."""
+    places = [use.where for use in commands if not re.search(r"\.(host|container)\}", " ".join(use.argv))]
+    if ports and places:
+        yield (
+            f"{', '.join(dict.fromkeys(places))}: if the command connects to port {' or '.join(map(str, sorted(ports)))} of "
+            "this machine, it reaches your own stack and not the run's copy"
+        )
 
 
 def reject_requests_to_stack(outside: Mapping[str, Container], project: str) -> Iterator[EnvironmentProblem]:

@@ -19,6 +19,7 @@ from meshkit_chaos.environments.kinds.compose.host_port_references import find_u
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_of, specs_by_service
 from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
     describe_outside_references,
+    describe_unaddressed_commands,
     find_command_conflicts,
     find_host_name_conflicts,
     find_network_conflicts,
@@ -26,6 +27,7 @@ from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
     find_port_conflicts,
     find_saved_addresses,
     list_running_containers,
+    ports_of_stack,
     reject_requests_to_stack,
 )
 from meshkit_chaos.environments.kinds.compose.network_faults import describe_shared_network
@@ -86,6 +88,7 @@ async def survey_project(
     commands = (*environment_commands(state.description, used_by=scenarios or None), *scenario_commands(scenarios))
     addresses = (address_of(check, state.description) for check in network_checks(state.description, scenarios))
     outside = find_outside_requests(addresses, running if local else (), published=published)
+    stack_ports = ports_of_stack(running, original["name"])
     problems = [
         *reject_requests_to_stack(outside, original["name"]),
         *(
@@ -97,12 +100,13 @@ async def survey_project(
         *find_port_conflicts(needed, running, local=local),
         *find_network_conflicts(isolated, networks),
         *find_saved_addresses(isolated, (path for path in copied if path.startswith("/")), networks),
-        *find_command_conflicts(original, commands, renumbered=published - needed.keys()),
+        *find_command_conflicts(original, commands, renumbered=(published | stack_ports) - needed.keys()),
         *_find_shared_namespaces({name: one for name, one in services.items() if not specs[name].once}, plans),
     ]
     warnings = [
         *(place.describe(running) for place in places if place.why_not_copied),
         *describe_outside_references(isolated),
+        *describe_unaddressed_commands(commands, stack_ports),
         *(f"requests to {address} reach the container {one.name}, outside the project" for address, one in outside.items()),
         *(f"{reason}, which is outside the project" for port, reason in used.items() if port not in needed),
         *(
