@@ -33,6 +33,7 @@ spec:
           env:
             - {name: MESH_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: MESH_HOST, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: MESH_HTTP_HOST, value: 0.0.0.0} # a port-forward connects to the loopback address
             - {name: MESH_GOSSIP_PORT, value: "7946"}
             - {name: MESH_CONTROL_PORT, value: "8080"}
             - {name: MESH_METRICS_PORT, value: "9464"}

@@ -71,6 +71,7 @@ def test_each_check_uses_a_route_that_supports_it(namespace):
         ).ok
         system.pull(Stop("echo-0"))
         assert not any(run(environment.check("echo-0", check, MINUTE)).ok for check in proxied + forwarded)
+        assert "loopback" in run(environment.check("echo-0", forwarded[2], MINUTE)).detail
         system.pull(Start("echo-0"))
 
 

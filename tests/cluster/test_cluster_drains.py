@@ -41,6 +41,7 @@ def test_a_drain_moves_only_the_members(namespace, fault, target, nodes):
     assert cordoned(namespace) == nodes
     assert run.wait() == 0, system.output
     assert {namespace.get("pod", name)["spec"]["nodeName"] for name in ("echo-0", "echo-1")}.isdisjoint(nodes)
+    assert "instead of n1" in system.output
     assert (cordoned(namespace), namespace.container_cgroup("other-0").pids()) == (nodes[1:], other)
     system.assert_nothing_left()
 

@@ -124,3 +124,15 @@ def test_a_limit_that_cannot_be_measured_gives_no_pass(namespace):
     assert system.run("run") == 2, system.output
     assert "violates PodSecurity" in system.output
     system.assert_nothing_left()
+
+
+@nightly
+def test_helpers_do_not_use_up_the_memory_that_is_left(namespace):
+    """The process helper alone needs more than half of it."""
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("pause"), step("memory-pressure", left="8mb"))
+    with system.claimed():
+        system.pull(Impose(member="echo-0", condition=MemoryLimit(more=8 * 10**6), layer="memory", lasting=LONG))
+        pod = namespace.pod_cgroup("echo-0")
+        assert pod.limits().memory - int(pod.read("memory.usage_in_bytes")) == pytest.approx(8e6, abs=2e6)
+    with system.describe(step("memory-pressure", left="8mb")).claimed():
+        assert "terminated" in namespace.get("pod", "echo-0")["status"]["ephemeralContainerStatuses"][0]["state"]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from echo_system import EchoSystem, container, service, step, workload
+from echo_system import URL, EchoSystem, container, service, step, workload
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 nightly = pytest.mark.nightly
@@ -78,3 +78,23 @@ def test_a_slow_start_counts_as_recovery_time(namespace, fault):
     system = EchoSystem(namespace, workload(container(env=[{"name": "START_DELAY", "value": "8"}]), replicas=1))
     system.describe(step(fault), scenario={"objectives": [{"recover": "up", "within": "3s"}]})
     assert system.run("run") == 1, system.output
+
+
+@nightly
+@pytest.mark.parametrize("broken", ["member", "sidecar", "native sidecar"])
+def test_a_container_that_stays_unready_is_not_clean(namespace, broken):
+    """The member responds again after its restart, but its pod has dropped out of every Service."""
+    probe = {"exec": {"command": ["sh", "-c", "test $(wc -l </data/events) = 1"]}, "periodSeconds": 1, "failureThreshold": 1}
+    sidecar = container("side", command=["sleep", "9999"], readinessProbe=probe)
+    pod = {
+        "member": {"containers": [container(readinessProbe=probe)]},
+        "sidecar": {"containers": [container(), sidecar]},
+        "native sidecar": {"initContainers": [sidecar | {"restartPolicy": "Always"}]},
+    }
+    system = EchoSystem(namespace, workload(replicas=1, terminationGracePeriodSeconds=1, **pod[broken]))
+    system.describe(step("stop", "3s"), scenario={"rollback": {"within": "12s"}}, ready={"http": {"url": URL}, "within": "10s"})
+    assert system.run("run") == 3, system.output
+    assert "in the pod of echo-0 is no longer ready" in system.output
+    namespace.kubectl("delete", "pod", "echo-0")
+    namespace.wait_ready("statefulset/echo")
+    assert system.run("recover", "--env", "echo.yaml", "--wait", "1m") == 0, system.output

@@ -659,7 +659,7 @@ def main() -> None:
         ("CONTROL_PORT", ThreadingHTTPServer),
         ("METRICS_PORT", ThreadingHTTPServer),
     ):
-        server = kind((setting("HOST", "127.0.0.1"), int(setting(port))), Answers)
+        server = kind((setting("HTTP_HOST", setting("HOST", "127.0.0.1")), int(setting(port))), Answers)
         threading.Thread(target=server.serve_forever, daemon=True).start()
     threading.Thread(target=gossip.listen, daemon=True).start()
     ended = threading.Event()

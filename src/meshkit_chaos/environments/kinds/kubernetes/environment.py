@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import sys
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 import httpx2
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments import command_allowlist
@@ -23,10 +24,11 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
 from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import load_pinned_context, resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_problems
+from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import find_pod_warnings
 from meshkit_chaos.environments.kinds.kubernetes.pod_health_check_runner import PodChecker
 from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import PodIncidents
 from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
@@ -93,6 +95,7 @@ class KubernetesEnvironment:
         self._specs = {spec.name: spec for spec in state.members}
         self._starts = PodStartTimes(SystemClock())
         self._clock = SystemClock()
+        self._were_ready: dict[str, set[str]] = {}
         self._lease_lock = asyncio.Lock()
         self.secrets = Secrets.from_description(description)
         api, mesh = KubeApi(lambda: load_pinned_context(state), self._clock), resolve_settings(description, state.marker)
@@ -149,8 +152,13 @@ class KubernetesEnvironment:
     async def _prepare_run(self, plan: Plan) -> None:
         """Check the running pods against a plan, and start its helpers before anything is measured."""
         api, mesh, needs = self.scope.api, self.scope.mesh, self._needs_of(plan)
-        if reasons := await find_plan_problems(api, mesh, await self.scope.pods.fetch_pods(), plan, needs):
+        pods = await self.scope.pods.fetch_pods()
+        if reasons := await find_plan_problems(api, mesh, pods, plan, needs):
             raise EnvironmentProblem("; ".join(reasons))
+        sys.stderr.writelines(f"warning: {line}\n" for line in await find_pod_warnings(api, mesh, pods, [plan]))
+        self._were_ready = {member: pod.ready_containers for member, pod in pods.items()}
+        if ClusterNeed.MEMORY in needs:
+            await self._launcher.wait_for_idle_helpers()
         for step in fault_steps(plan.scenario.steps):
             await self.prepare_fault(step)
         if ClusterNeed.SERVICE in needs:
@@ -326,6 +334,17 @@ class KubernetesEnvironment:
                 last = await self.check(member, ready.check, self._timeout_for_check(ready.check))
                 await asyncio.sleep(0 if last.ok else _POLL_INTERVAL_S)
 
+    async def wait_for_health_checks(self) -> None:
+        """Wait until the kubelet's readiness probes have passed again, which can take a whole period after a fault."""
+
+        def is_ready(member: str, pod: MemberPod | None) -> bool:
+            return pod is not None and self._were_ready[member] <= pod.ready_containers
+
+        with contextlib.suppress(EnvironmentProblem, TimeoutError):
+            async with asyncio.timeout(self.scope.ready_within.seconds):
+                for member in self._were_ready:
+                    await self.scope.pods.until(member, partial(is_ready, member))
+
     def running_since(self, member: str) -> int | None:
         return self._starts.latest.get(member)
 
@@ -335,7 +354,9 @@ class KubernetesEnvironment:
     async def observe(self) -> dict[str, MemberState]:
         return {
             member: structs.replace(
-                state, conditions=state.conditions | await self._actions.seen(self._specs[member], frozen=state.paused)
+                state,
+                conditions=state.conditions | await self._actions.seen(self._specs[member], frozen=state.paused),
+                settings=state.settings if self._plan is None else UNSET,  # a run's own namespace is about to be deleted
             )
             for member, state in (await self._levers.observe()).items()
         }

@@ -127,6 +127,12 @@ class MemberPod:
         return self.running and bool(self.status.get("ready")) and not self.terminating
 
     @property
+    def ready_containers(self) -> set[str]:
+        """The names of the pod's containers and sidecars that are running and pass their readiness probes."""
+        statuses = (*dig(self.raw, "status.initContainerStatuses", ()), *dig(self.raw, "status.containerStatuses", ()))
+        return {one["name"] for one in statuses if one.get("ready") and "running" in one["state"] and not self.terminating}
+
+    @property
     def not_ready_reason(self) -> str:
         """The reason why the pod is not ready, as ``kubectl describe`` would show it."""
         unmet = [condition for condition in dig(self.raw, "status.conditions", ()) if condition["status"] != "True"]

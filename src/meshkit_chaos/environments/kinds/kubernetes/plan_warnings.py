@@ -50,8 +50,7 @@ async def find_pod_warnings(
         elif (count := len(dig(pod.raw, "spec.ephemeralContainers", ()))) > MAX_EPHEMERAL_CONTAINERS:
             warnings.append(
                 f"pod {pod.name} has {count} ephemeral containers (more than {MAX_EPHEMERAL_CONTAINERS}), and each crash adds "
-                f"one: "
-                "replace the pod to remove them"
+                "one: replace the pod to remove them"
             )
     for plan in plans:
         for step in fault_steps(plan.scenario.steps):
@@ -76,8 +75,7 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         if step.hold is None or step.hold.seconds >= patience:
             yield (
                 f"the liveness probe of {container} can fail after {patience}s, which is within the hold of {step.fault}, so "
-                f"the "
-                "kubelet may restart the member"
+                "the kubelet may restart the member"
             )
     if resource := LIMITED_RESOURCE.get(step.fault):
         request = dig(pod.spec, f"resources.requests.{resource}", "0")
@@ -86,12 +84,15 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         if below or resource == "memory":
             yield (
                 f"{step.fault} {'sets' if below else 'may set'} a limit below the request of {container} ({request}), and "
-                f"lowers "
-                "the request too; if other pods take that capacity meanwhile, the request cannot be restored"
+                "lowers the request too; if other pods take that capacity meanwhile, the request cannot be restored"
             )
     if (resource or step.fault == "rolling-restart" or "drain-node" in actions) and (volumes := pod.temporary_volumes):
         when = " if the member restarts under the limit" if resource else ""
         yield f"{step.fault} replaces the pod{when}, which empties its volumes {', '.join(volumes)}"
+    if "drain-node" in actions:
+        yield f"the pods that {step.fault} moves to other nodes stay there afterwards"
+    if step.parameters.get("links") == "everyone":
+        yield "`links: everyone` covers only members and dependencies; list any proxy between them under `dependencies`"
     if mesh.helper_image and step.fault in {"kill", "stop", "restart"} and pod.restarts and not vary_resources(pod):
         yield f"{container} has restarted before, so the kubelet's back-off may prolong the fault: give it a memory request"
 

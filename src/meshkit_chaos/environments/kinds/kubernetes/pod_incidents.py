@@ -25,6 +25,7 @@ class PodIncidents:
         """The ids of containers and pods whose end needs no report, or has had one."""
         self._own_exits: set[str] = set()
         self._crashes: set[str] = set()
+        self._nodes: dict[str, str] = {}
         self._places: dict[str, MemberPod] = {}
 
     def note(self, where: str, message: str) -> None:
@@ -39,6 +40,9 @@ class PodIncidents:
 
     def take(self) -> list[ProblemNoted]:
         """Return the incidents since the last call."""
+        for member, pod in self._pods.last.items():
+            if (earlier := self._nodes.pop(member, "")) and pod.node not in {"", earlier}:
+                self.note(f"pod {pod.name}", f"it now runs on the node {pod.node} instead of {earlier}")
         notes, self._notes = self._notes, {}
         return [ProblemNoted(where=where, message=message) for where, message in notes]
 
@@ -48,7 +52,8 @@ class PodIncidents:
 
     async def _watch_pods(self) -> None:
         """Check the pods as they were last fetched, which a run does at least once a second."""
-        for pod in self._pods.last.values():
+        for member, pod in self._pods.last.items():
+            self._nodes[member] = pod.node
             self._explained.update(end.get("containerID", "") for status in _statuses(pod) for end in _exits(status))
         while True:
             current = {pod.uid: pod for pod in self._pods.last.values()}

@@ -120,6 +120,10 @@ class PodLevers:
                 layers=layers.get(member, ()),
                 counts=counts.get(member, {}),
                 conditions=limits.get(member, {}) | read_drains(member, pods.get(member), notes),
+                settings={
+                    f"the container {name} in the pod of {member}": "ready"
+                    for name in (sorted(pods[member].ready_containers) if member in pods else ())
+                },
             )
             for member in self._scope.pods.members
         }

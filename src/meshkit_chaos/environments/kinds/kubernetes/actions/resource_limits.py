@@ -24,6 +24,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import A
 from meshkit_chaos.environments.kinds.kubernetes.actions.cgroup_counters import CgroupSample
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import MeteredSpan, PodMeter, PodMeters
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_METRICS, PODS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import running_helper_ids
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
 from meshkit_chaos.errors import EnvironmentProblem
@@ -244,7 +245,10 @@ class PodLimits:
         """Return the limit that a fault requests, in CPUs or bytes."""
         if isinstance(condition, CpuLimit):
             return Decimal(condition.share)
-        return await self._memory_in_use(pod, meter) * Decimal(1 + condition.growth) + condition.more
+        limit = await self._memory_in_use(pod, meter) * Decimal(1 + condition.growth) + condition.more
+        if meter.latest is not None and len(pod.raw["spec"]["containers"]) == 1:  # the pod gets the same limit
+            limit += sum(map(meter.latest.working_set, running_helper_ids(pod)))
+        return limit
 
     async def _memory_in_use(self, pod: MemberPod, meter: PodMeter) -> Decimal:
         """Return a container's memory use in bytes, from the helper pod or else from metrics-server."""

@@ -56,7 +56,7 @@ class PortForwarder:
             raise
         near, far = socket.socketpair()
         far.setblocking(False)
-        tunnel = _Tunnel(websocket, far)
+        tunnel = _Tunnel(websocket, far, label=f"port {port} of pod {pod}")
         task = asyncio.create_task(tunnel.relay())
         self._tunnels.add(task)
         task.add_done_callback(self._tunnels.discard)
@@ -92,8 +92,8 @@ class _Tunnel:
     ``reader`` is the caller's stream, which receives any error.
     """
 
-    def __init__(self, websocket: ChannelSocket, far: socket.socket) -> None:
-        self._websocket, self._far = websocket, far
+    def __init__(self, websocket: ChannelSocket, far: socket.socket, *, label: str) -> None:
+        self._websocket, self._far, self._label = websocket, far, label
         self._loop = asyncio.get_running_loop()
         self._started_channels: set[bytes] = set()
         self._received_data = False
@@ -128,4 +128,7 @@ class _Tunnel:
             self._received_data = True
             await self._loop.sock_sendall(self._far, data)
         elif data and not self._received_data:  # a later error would discard data that is still unread
-            (await self.reader).set_exception(ConnectionRefusedError(data.decode(errors="replace")))
+            message = data.decode(errors="replace")
+            if "connection refused" in message.lower():  # the runtime's own message starts with a long id
+                message = f"{self._label}: connection refused on its loopback address, which a port-forward uses"
+            (await self.reader).set_exception(ConnectionRefusedError(message))

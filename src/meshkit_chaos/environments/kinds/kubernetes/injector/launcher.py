@@ -6,7 +6,9 @@ An ephemeral container cannot be removed from its pod's spec, so as few as possi
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import secrets
+import sys
 from collections.abc import Mapping
 from typing import Final
 
@@ -18,6 +20,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import HELPER_PREFIX, IDLE_S
 from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperGone, HelperSession
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
@@ -44,6 +47,13 @@ def find_helpers(pod: MemberPod, like: KubeObject) -> list[str]:
     """Return the names of a pod's ephemeral containers that have the image, command and arguments of ``like``, newest first."""
     added = reversed(dig(pod.raw, "spec.ephemeralContainers", []))
     return [one["name"] for one in added if all(one.get(key) == like[key] for key in ("image", "command", "args"))]
+
+
+def running_helper_ids(pod: MemberPod | None) -> list[str]:
+    """Return the container ids of the helpers that run in a pod."""
+    statuses = dig(pod.raw, "status.ephemeralContainerStatuses", ()) if pod else ()
+    running = (one for one in statuses if one["name"].startswith(HELPER_PREFIX) and "running" in one["state"])
+    return [one["containerID"].rpartition("//")[2] for one in running]
 
 
 async def wait_for_container(api: KubeApi, namespace: str, pod: str, name: str, *, until: str = "running") -> KubeObject:
@@ -146,6 +156,17 @@ class HelperLauncher:
                 await gather_all(scope.api.delete(f"{path}/{name_of(pod)}") for pod in found)
                 async with fail_after(scope.action_timeout, "the helper pods were not deleted"):
                     await scope.api.until(path, {"labelSelector": selector}, lambda pods: not pods)
+
+    async def wait_for_idle_helpers(self) -> None:
+        """Wait until the helpers of earlier runs have exited, because a later exit would free memory under a pod's limit."""
+        pods = self._scope.pods
+        if any(map(running_helper_ids, pods.last.values())):
+            await self.close()
+            sys.stderr.write(f"waiting up to {IDLE_S} s for the helpers of an earlier run to exit …\n")
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(IDLE_S + _EXIT_REPORTED_WITHIN_S):
+                    for member in pods.members:
+                        await pods.until(member, lambda pod: not running_helper_ids(pod))
 
     def require_responsive(self) -> None:
         """Raise EnvironmentProblem if a helper responds late, because it may start or end a fault at the wrong time."""
