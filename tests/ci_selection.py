@@ -17,6 +17,14 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "bisect/test_bisect_search.py::test_answers_given_with_95_percent_are_right_that_often": 1,
     "campaign/test_simulated_shard_leaders.py::test_each_shard_has_a_leader_of_its_own": 3,
     "ci/test_ci_trusted_jobs.py::test_head_in_the_workflow_input_is_the_pipelines_commit": 1,
+    "ci/test_ci_trusted_jobs.py::test_attempts_of_one_pipeline_run_are_no_renewals": 0,
+    "ci/test_gate_across_environments.py::test_a_cluster_inherits_the_failures_of_its_file": 0,
+    "ci/test_gate_across_environments.py::test_a_failure_from_a_subdirectory_can_be_confirmed_as_fixed": 0,
+    "ci/test_gate_across_environments.py::test_a_fix_is_confirmed_in_the_failing_environment_after_a_rename": 0,
+    "ci/test_gate_baselines.py::test_a_late_run_does_not_make_an_old_release_the_last_one": 0,
+    "ci/test_gate_baselines.py::test_environments_of_one_class_are_compared_separately": 0,
+    "ci/test_gate_baselines.py::test_later_releases_are_no_baseline": 0,
+    "ci/test_gate_override_advice.py::test_an_override_releases_a_build_whose_repeats_were_cut_short": 0,
     "ci/test_project_summary.py::test_a_lost_job_is_no_previous_pass": 1,
     "cli/test_cli_new.py::test_generated_tests_define_custom_metrics": 1,
     "cli/test_cli_new.py::test_tests_are_generated_for_every_kind_of_scenario": 2,
@@ -29,7 +37,9 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "consistency/test_workloads_on_real_systems.py::test_stand_in_fails_only_with_a_bug": ("repeated-token-0", "late-writes-0"),
     "containers/test_compose_crashes.py::test_deployed_project_is_removed_after_any_kill": 2,
     "containers/test_compose_crashing_clients.py::test_a_client_at_the_servers_address_is_left_alone": ("own",),
+    "containers/test_compose_files.py::test_engine_behind_tls_works_via_a_docker_context": 0,
     "containers/test_compose_ground_truth.py::test_examples_get_the_right_verdict": 2,
+    "containers/test_compose_outages.py::test_engine_outage_until_the_run_ends_is_cleaned_up": 0,
     "containers/test_compose_partitions.py::test_a_proxy_is_cut_off_or_named": 2,
     "containers/test_compose_rollback.py::test_any_change_in_the_engine_is_dirty": (
         "kill staging-worker-1-the service worker is no longer running",
@@ -121,9 +131,25 @@ ONE_CASE = (
     "ci/test_gate_",
     "consistency/test_workloads_on_real_systems.py",
     "containers/",
+    "gate/test_gate_model_based.py",
+    "ground_truth/test_truth_virtual.py",
     "lab/",
 )
 """Path prefixes of the most expensive suites. CI runs one case of each of their slow tests that ``SAMPLES`` does not list."""
+
+TWO_CASES = (
+    "consistency/test_simulated_workloads.py",
+    "gate/test_gate_advice.py",
+    "gate/test_gate_manual_runs.py",
+    "gate/test_gate_moves_and_relabels.py",
+    "gate/test_gate_release_branches.py",
+    "gate/test_gate_requirements_from_git.py",
+    "gate/test_gate_run_settings.py",
+    "gate/test_gate_scripts.py",
+    "history/test_history_projects.py",
+    "pipelines/test_pipeline_check_repository.py",
+)
+"""Files in which each case builds a repository or simulates a run. CI runs two cases of each test outside ``SAMPLES``."""
 
 TIMED = (
     "calibration/test_calibrate_attached.py",
@@ -179,6 +205,8 @@ def mark(items: Sequence[pytest.Item]) -> None:
             omitted = list(_cases_outside_sample(all_cases, SAMPLES[name]))
         elif name.startswith(ONE_CASE):
             omitted = [one for one in all_cases if one.get_closest_marker("slow") and not one.get_closest_marker("nightly")][1:]
+        elif name.startswith(TWO_CASES):
+            omitted = list(_cases_outside_sample(all_cases, 2))
         else:
             continue
         for item in omitted:
