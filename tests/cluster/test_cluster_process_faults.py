@@ -22,6 +22,7 @@ from meshkit_chaos.faults import (
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 nightly = pytest.mark.nightly
 GUARANTEED = {side: {"cpu": "1", "memory": "128Mi"} for side in ("requests", "limits")}
+DROPS_ROOT = ["python3", "-Sc", f"import os\nos.setgid(7)\nos.setuid(7)\n{container()['command'][-1]}"]
 ON_NODE = {"helper_image": "localhost/busybox:1", "pause_helper": {"image": "localhost/busybox:1"}}
 
 
@@ -31,6 +32,8 @@ ON_NODE = {"helper_image": "localhost/busybox:1", "pause_helper": {"image": "loc
         pytest.param(workload(container(securityContext=RESTRICTED), replicas=1), "restricted", {}, id="restricted"),
         pytest.param(workload(container(resources=GUARANTEED), replicas=1), "", {}, id="guaranteed", marks=nightly),
         pytest.param(workload(replicas=1, shareProcessNamespace=True), "baseline", {}, id="shared processes", marks=nightly),
+        pytest.param(workload(container(securityContext=RESTRICTED), replicas=1), "", {}, id="not root", marks=nightly),
+        pytest.param(workload(container(command=DROPS_ROOT), replicas=1), "", {}, id="drops root", marks=nightly),
         pytest.param(workload(replicas=1), "", ON_NODE, id="from the node", marks=nightly),
     ],
 )

@@ -197,7 +197,8 @@ def _recover_run(
     try:
         outcome = retry_while_busy(try_rollback, wait)
     except EnvironmentBusy:
-        return RecoveredRun(run=run, left=("the run is still in progress",), message=_RUN_IN_PROGRESS)
+        message = f"{_RUN_IN_PROGRESS}, or its lease has not expired yet; add `--wait 2m` to wait for that"
+        return RecoveredRun(run=run, left=("the run is still in progress",), message=message)
     except ChaosError as error:
         return RecoveredRun(run=run, left=(error.message,), message=f"cannot recover: {error.message} {error.hint}".rstrip())
     if outcome.left:

@@ -170,7 +170,14 @@ class ContainerLimits:
 
     async def _update(self, container: Container, settings: dict[str, int]) -> None:
         for body in split_update(settings):
-            await self._engine.request("POST", f"{container.path}/update", body=body)
+            try:
+                await self._engine.request("POST", f"{container.path}/update", body=body)
+            except EnvironmentProblem as error:
+                if "current usage" not in error.message:
+                    raise
+                raise EnvironmentProblem(
+                    f"the member already needs more memory than the limit, so raise `left`: {error.message}"
+                ) from error
 
     async def _fetch_usage(self, container: Container) -> ResourceUsage:
         stats = await self._engine.get(f"{container.path}/stats", stream=0, **{"one-shot": 1})

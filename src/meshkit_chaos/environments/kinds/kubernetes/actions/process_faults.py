@@ -103,12 +103,16 @@ class PodProcesses:
         if lacks_python(image):
             raise EnvironmentProblem(f"the image {image} has no python3")
         container = build_process_helper(image, pod, as_root_with("SYS_PTRACE"))
-        if (session := await self._launcher.reuse(pod, container)) is None:
+        if (session := await self._launcher.reuse(pod, container)) is not None:
+            container = next(one for one in pod.raw["spec"]["ephemeralContainers"] if one["name"] == session.address[2])
+        else:
             if await explain_not_admitted(self._scope.api, pod, container):
                 container = build_process_helper(image, pod, as_member(pod, self._users.get(pod.image)))
             session = await self._launcher.add(pod, container)
         ability, *ids = (await session.request("check")).split()
         if ability == "nothing" and ids:
+            if as_root_with("SYS_PTRACE").items() <= container["securityContext"].items():
+                return session, "freeze"  # the check cannot open the files of another user, but ptrace does not need to
             await session.close()
             user = self._users[pod.image] = (int(ids[0]), int(ids[1]))
             session = await self._launcher.add(pod, build_process_helper(image, pod, as_member(pod, user)))
