@@ -232,3 +232,15 @@ def test_the_watchdog_cleans_up_after_the_runner(namespace):
     eventually(lambda: has_exited(journal_pid(system, "watchdog.started")), what="the watchdog ends", within=120)
     assert {"writer.changed", "environment.verified"} <= event_times(system).keys()
     assert_restored(system)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("name", ["partition", "bandwidth", "pause"])
+def test_a_fault_is_recovered_long_before_it_expires(namespace, name):
+    """The helpers of the dead run are still running."""
+    fault = FAULTS[name]
+    system = EchoSystem(namespace).describe(step(name, "5m", on=TARGET, **fault.parameters))
+    run_and_kill(system, fault, "hold", Random(1))
+    assert fault.effect(system)
+    on_another_machine(system, "recover", "--env", "echo.yaml", "--wait", "1m")
+    assert_restored(system)

@@ -124,3 +124,23 @@ def test_idle_helpers_exit(namespace):
         assert len(namespace.get("pod", "echo-0")["status"]["ephemeralContainerStatuses"]) == 2
     statuses = lambda: namespace.get("pod", "echo-0")["status"]["ephemeralContainerStatuses"]  # noqa: E731  # it is used once
     eventually(lambda: all("terminated" in one["state"] for one in statuses()), what="the helpers exit", within=75)
+
+
+def test_a_fault_is_reverted_in_a_pod_with_exited_helpers(namespace):
+    """The API server lists ephemeral containers in no useful order, so an earlier helper's exit must not count as clean-up."""
+    system = EchoSystem(namespace).describe(step("partition"))
+    address = namespace.addresses("echo-1")[0]
+
+    def running():
+        statuses = namespace.get("pod", "echo-1")["status"]["ephemeralContainerStatuses"]
+        return [one["name"] for one in statuses if "running" in one["state"]]
+
+    for call in (shape(cut=True), shape(loss=Ratio(1)), shape("echo-1", ("echo-0",), rate=8000)):
+        with system.claimed():
+            with injected(system, call):
+                assert system.echoes("echo-0", address, data=bytes(1200)) < 5
+            assert not namespace.in_pod_network("echo-1", "nft", "list", "tables")
+        for pid in namespace.container_cgroup("echo-1", *running()).pids():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGTERM)
+        eventually(lambda: not running(), what="the helper exits")

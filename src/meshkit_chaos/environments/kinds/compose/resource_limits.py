@@ -30,6 +30,10 @@ from meshkit_chaos.faults.measurement_names import Figure
 
 _MEASURE_INTERVAL_S: Final = 0.25
 _NO_STATISTICS: Final = "Docker sent too few statistics; lengthen the hold, raise `share` or disable the health check"
+_ADVICE_BY_ERROR: Final = {
+    "current usage": "the member already needs more memory than the limit, so raise `left`",
+    "less than 1ms": "the limit is too small for the service's `cpu_period`, so raise `share`",
+}
 _BLOCKED_UPDATE_S: Final = 1.0
 
 
@@ -173,11 +177,10 @@ class ContainerLimits:
             try:
                 await self._engine.request("POST", f"{container.path}/update", body=body)
             except EnvironmentProblem as error:
-                if "current usage" not in error.message:
+                advice = "".join(f"{text}: " for words, text in _ADVICE_BY_ERROR.items() if words in error.message)
+                if not advice:
                     raise
-                raise EnvironmentProblem(
-                    f"the member already needs more memory than the limit, so raise `left`: {error.message}"
-                ) from error
+                raise EnvironmentProblem(advice + error.message) from error
 
     async def _fetch_usage(self, container: Container) -> ResourceUsage:
         stats = await self._engine.get(f"{container.path}/stats", stream=0, **{"one-shot": 1})

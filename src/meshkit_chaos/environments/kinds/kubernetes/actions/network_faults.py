@@ -141,7 +141,7 @@ class PodLinks:
         layers = self._between_pods(record.layers)
 
         async def update(slot: str, pod: MemberPod) -> None:
-            if not layers and _helper_has_cleaned_up(pod, record.image):
+            if not layers and _helpers_have_cleaned_up(pod, record.image):
                 return
             session = await self._helper_in(pod, record.image)
             session.keep_for(max((2 + (layer.until - self._clock.wall_ns()) / 1e9 for layer in layers), default=0))
@@ -149,6 +149,8 @@ class PodLinks:
             desired = build_desired_rules(slot, layers, record.endpoints)
             if commands := build_update_commands(installed, desired, self._clock.wall_ns()):
                 await session.request(" && ".join(commands))
+            if not layers and parse_installed_rules(await session.request("show")) != InstalledRules():
+                raise EnvironmentProblem(f"pod {pod.name} still has the rules of a network fault")
 
         await gather_all(update(slot, pod) for slot, pod in _recorded_pods(record, pods).items())
 
@@ -236,7 +238,7 @@ def _recorded_pods(record: _LinkRecord, pods: Mapping[str, MemberPod]) -> dict[s
     return {slot: pod for slot, pod in pods.items() if record.pods.get(slot) == (pod.name, pod.uid) and pod.has_network}
 
 
-def _helper_has_cleaned_up(pod: MemberPod, image: str) -> bool:
-    """Return whether a pod's newest helper has removed its rules, as it does on exit unless it is killed."""
-    states = (container_state(pod.raw, name) for name in find_helpers(pod, build_network_helper(image)))
-    return bool(dig(next(states, {}), "terminated.exitCode", _KILLED_EXIT_CODE) != _KILLED_EXIT_CODE)
+def _helpers_have_cleaned_up(pod: MemberPod, image: str) -> bool:
+    """Return whether all network helpers of a pod have exited and removed their rules, as they do unless they are killed."""
+    states = [container_state(pod.raw, name) for name in find_helpers(pod, build_network_helper(image))]
+    return bool(states) and all(dig(one, "terminated.exitCode", _KILLED_EXIT_CODE) != _KILLED_EXIT_CODE for one in states)

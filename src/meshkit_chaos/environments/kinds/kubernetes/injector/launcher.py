@@ -44,8 +44,8 @@ def describe_state(state: KubeObject) -> str:
 
 
 def find_helpers(pod: MemberPod, like: KubeObject) -> list[str]:
-    """Return the names of a pod's ephemeral containers that have the image, command and arguments of ``like``, newest first."""
-    added = reversed(dig(pod.raw, "spec.ephemeralContainers", []))
+    """Return the names of a pod's ephemeral containers that have the image, command and arguments of ``like``, in any order."""
+    added = dig(pod.raw, "spec.ephemeralContainers", [])
     return [one["name"] for one in added if all(one.get(key) == like[key] for key in ("image", "command", "args"))]
 
 
@@ -104,7 +104,7 @@ class HelperLauncher:
         return known
 
     def find(self, pod: MemberPod, like: KubeObject) -> HelperSession | None:
-        """Return the session with a pod's newest running ephemeral container of this kind, if there is one."""
+        """Return the session with a pod's running ephemeral container of this kind, if there is one."""
         running = (name for name in find_helpers(pod, like) if "running" in container_state(pod.raw, name))
         return next((self.attach(self._scope.namespace, pod.name, name) for name in running), None)
 
