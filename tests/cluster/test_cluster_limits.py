@@ -136,3 +136,16 @@ def test_helpers_do_not_use_up_the_memory_that_is_left(namespace):
         assert pod.limits().memory - int(pod.read("memory.usage_in_bytes")) == pytest.approx(8e6, abs=2e6)
     with system.describe(step("memory-pressure", left="8mb")).claimed():
         assert "terminated" in namespace.get("pod", "echo-0")["status"]["ephemeralContainerStatuses"][0]["state"]
+
+
+@nightly
+def test_a_limit_from_outside_ends_the_fault(namespace):
+    """The report gives the value that the revert replaces."""
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("memory-pressure", left="8mb"))
+    with system.claimed():
+        system.pull(Impose(member="echo-0", condition=MemoryLimit(more=8 * 10**6), layer="memory", lasting=LONG))
+        assert system.observe()["echo-0"].conditions
+        patch = "spec: {containers: [{name: main, resources: {limits: {memory: 99Mi}}}]}"
+        namespace.kubectl("patch", "pod", "echo-0", "--subresource=resize", "--patch", patch)
+        assert not system.observe()["echo-0"].conditions
+        assert "99Mi" in system.environment.take_incidents()[0].message

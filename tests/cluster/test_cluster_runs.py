@@ -61,13 +61,14 @@ def test_a_restart_by_the_liveness_probe_is_named(namespace, grace):
 
 @nightly
 def test_an_eviction_by_someone_else_is_named(namespace):
-    """The run does not pass, and gives Kubernetes' reason."""
-    system = EchoSystem(namespace).describe(step("pause", "6s"))
+    """The run is inconclusive although the new pod starts too slowly, and gives Kubernetes' reason."""
+    system = EchoSystem(namespace, workload(container(env=[{"name": "START_DELAY", "value": "8"}])))
+    system.describe(step("pause", "6s"), scenario={"objectives": [{"recover": "up", "within": "2s"}]})
     run = system.start("run", "--out", "out")
     system.wait_for_event("fault.injected")
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "echo-1"}}
     namespace.cluster.request("POST", f"/api/v1/namespaces/{namespace.name}/pods/echo-1/eviction", eviction)
-    assert run.wait() in {1, 2}, system.output
+    assert run.wait() == 2, system.output
     assert "EvictionByEvictionAPI" in system.output
 
 

@@ -14,6 +14,7 @@ from msgspec import structs
 
 from meshkit_chaos.judge.host_resource_shortages import Shortage, describe_member_overload, find_shortages
 from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.judge.outside_changes import find_outside_changes
 from meshkit_chaos.judge.runner_stalls import describe_lateness
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
 from meshkit_chaos.run_journal import events as ev
@@ -38,15 +39,17 @@ _HINT: Final = "run again when the machine is less busy, or on a larger machine;
 def excuse_shortages(record: Record, scenario: Scenario, result: Finding, rejudge: Callable[[Record], Finding]) -> Finding:
     """Make a failed objective inconclusive if it failed only while the test machine was short of resources.
 
-    The same applies while the gateway to the members was unreachable. ``rejudge`` evaluates the same objective on a record in
-    which the bad samples of those periods count as unknown.
+    The same applies after an outage of the gateway to the members, or a change from outside the run. ``rejudge`` evaluates the
+    same objective on a record in which the bad samples of those periods count as unknown.
     """
-    periods, unreachable = (find_shortages(record), find_gateway_outages(record)) if result.verdict == "fail" else ((), ())
-    if not periods and not unreachable:
+    if result.verdict != "fail":
+        return result
+    periods, disturbed = find_shortages(record), find_gateway_outages(record) + find_outside_changes(record)
+    if not periods and not disturbed:
         return result
     limits = [one.within.ns for one in scenario.objectives if one.within is not None and one.indicator == result.indicator]
     recovery_ns = max(limits, default=_DEFAULT_RECOVERY_NS)
-    excused = unreachable + tuple(
+    excused = disturbed + tuple(
         ExcusedPeriod(start=one.start - _SHORTAGE_LEAD_NS, end=one.end + recovery_ns, reason=_describe_shortage(one))
         for one in periods
     )

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final, Literal
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.faults import LeverCall, MemberState
 from meshkit_chaos.plan.graph_node_types import Plan
@@ -406,10 +406,13 @@ class SecretLeaked(Event, frozen=True, kw_only=True, tag="secret.leaked"):
 
 
 class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
-    """The tool, a plug-in or a service had a problem that does not affect the verdict, and the run continued."""
+    """The tool, a plug-in or a service had a problem, and the run continued. If something outside the run stopped a service,
+    ``outside_at`` is the time at which that was noticed, and later failures are inconclusive.
+    """
 
     where: str
     message: str
+    outside_at: int | UnsetType = UNSET
 
 
 STALL_CHECK_NS: Final = 100 * 10**6

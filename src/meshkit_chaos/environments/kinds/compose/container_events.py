@@ -8,11 +8,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import math
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import ONE_OFF_LABEL, PROJECT_LABEL, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.logs import fetch_engine_time
 from meshkit_chaos.errors import EnvironmentProblem
@@ -20,6 +22,9 @@ from meshkit_chaos.run_journal.events import ProblemNoted
 from meshkit_chaos.text_formatting import format_count
 
 _RECONNECT_S: Final = 0.5
+_OWN_REQUEST_NS: Final = 3 * 10**9
+"""How long after a request of this run the Engine may report it."""
+_STOP_SIGNALS: Final = frozenset({"2", "3", "9", "15"})
 
 
 @dataclass(slots=True)
@@ -55,6 +60,18 @@ class IncidentWatcher:
         self._remarks: set[tuple[str, str]] = set()
         self._expected: set[str] = set()
         self._since = ""
+        self._clock = SystemClock()
+        self._own_until: dict[str, float] = {}
+        self._outside: dict[tuple[str, str], int] = {}
+
+    @contextlib.contextmanager
+    def acting_on(self, *names: str) -> Iterator[None]:
+        """Attribute the signals that these containers get during the block to this run."""
+        self._own_until |= dict.fromkeys(names, math.inf)
+        try:
+            yield
+        finally:
+            self._own_until |= dict.fromkeys(names, self._clock.monotonic_ns() + _OWN_REQUEST_NS)
 
     def expect_exit(self, member: str) -> None:
         """Note that a fault causes a member's next exit."""
@@ -74,22 +91,31 @@ class IncidentWatcher:
     async def watch(self) -> None:
         """Count events until cancelled, and reconnect after an outage of the Engine."""
         engine, label = self._containers.engine, f"{PROJECT_LABEL}={self._containers.project}"
-        filters = json.dumps({"type": ["container"], "label": [label], "event": ["die", "oom", "start"]})
+        filters = json.dumps({"type": ["container"], "label": [label], "event": ["die", "kill", "oom", "pause", "start"]})
         while True:
             with contextlib.suppress(EnvironmentProblem, ValueError):
                 self._since = self._since or await fetch_engine_time(engine)
+                await self._learn_names()  # a container that is recreated may be gone when its event is read
                 async with engine.stream("GET", "/events", since=self._since, filters=filters) as response:
                     async for line in response.aiter_lines():
                         await self._count(json.loads(line))
             await asyncio.sleep(_RECONNECT_S)
 
+    async def _learn_names(self) -> None:
+        self._names |= {one.id: name for name, one in (await self._containers.listed()).items()}
+
     async def _count(self, event: Mapping[str, Any]) -> None:
         container, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
         if container not in self._names:
-            self._names |= {one.id: name for name, one in (await self._containers.listed()).items()}
+            await self._learn_names()
         name = self._names.get(container, attributes["name"])
         incidents = self._incidents[name]
         match event["Action"]:
+            case "kill" | "pause" as action:
+                now, stops = self._clock.monotonic_ns(), action == "pause" or attributes.get("signal") in _STOP_SIGNALS
+                own = name in self._expected or now < self._own_until.get(name, 0)
+                if stops and container in self._names and not own:
+                    self._outside.setdefault((name, "paused" if action == "pause" else "stopped"), now)
             case "oom":
                 incidents.oom_kills += 1
                 self._on_oom(name)
@@ -109,4 +135,13 @@ class IncidentWatcher:
         described = sorted([*((name, one.describe()) for name, one in self._incidents.items()), *self._remarks])
         self._remarks.clear()
         self._incidents.clear()
-        return [ProblemNoted(where=f"service {name}", message=f"it {text}") for name, text in described if text]
+        outside = [
+            ProblemNoted(
+                where=f"service {name}",
+                message=f"it was {how} through the Docker API, but not by a built-in fault",
+                outside_at=at,
+            )
+            for (name, how), at in self._outside.items()
+        ]
+        self._outside.clear()
+        return [ProblemNoted(where=f"service {name}", message=f"it {text}") for name, text in described if text] + outside

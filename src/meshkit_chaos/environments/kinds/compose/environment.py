@@ -221,12 +221,8 @@ class ComposeEnvironment:
         if isinstance(call, Kill | Stop | Leave):
             self._incidents.expect_exit(spec.name)
         match call:
-            case Kill():
-                await self._lifecycle.kill(spec.name)
-            case Stop():
+            case Kill() | Stop() | Pause():
                 await self._stop(call)
-            case Pause():
-                await self._lifecycle.pause(spec.name)
             case Resume():
                 await self._lifecycle.resume(spec.name)
             case Start():
@@ -243,11 +239,16 @@ class ComposeEnvironment:
     async def shape_together(self, calls: Sequence[Shape]) -> None:
         await self._links.shape(calls)
 
-    async def _stop(self, call: Stop) -> None:
-        """Drain the member if the call requests it, then stop its container gracefully."""
-        if call.drain and (await self.containers.require(call.member)).up:
+    async def _stop(self, call: Kill | Stop | Pause) -> None:
+        """Drain the member if the call requests it, then kill, stop or pause its container."""
+        if isinstance(call, Stop) and call.drain and (await self.containers.require(call.member)).up:
             await drain(call.member, self._description.drain, self.check)
-        await self._lifecycle.stop(call.member, self._description.stop_within if self._settings.fixed_stop_timeout else None)
+        with self._incidents.acting_on(call.member):
+            if isinstance(call, Stop):
+                within = self._description.stop_within if self._settings.fixed_stop_timeout else None
+                await self._lifecycle.stop(call.member, within)
+            else:
+                await (self._lifecycle.kill if isinstance(call, Kill) else self._lifecycle.pause)(call.member)
 
     async def start_without_waiting(self, member: str) -> None:
         await self._start(self._spec(member))
@@ -435,6 +436,9 @@ class ComposeEnvironment:
                 f"{', '.join(names)} could still reach both sides; if members talk through a service, use `links: everyone`"
             )
             notes += [ProblemNoted(where=f"partition {partition}", message=message)] if names else []
+        while self._limits.changed_outside:
+            name, limit = self._limits.changed_outside.pop()
+            self._incidents.note(name, f"got the limit {limit:.12g} from outside the run, and the revert replaced that limit")
         for name in self._unchecked:
             self._incidents.note(name, "is not marked as healthy until Docker's next health check passes")
         self._warnings, self._unchecked, self._links.relays = [], [], {}

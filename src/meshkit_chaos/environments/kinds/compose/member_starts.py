@@ -82,5 +82,8 @@ class MemberStarter:
         sidecars = await self.lifecycle.find_detached_sidecars(member)
         for name in sidecars:
             self.incidents.note(name, f"shares a namespace with {member}, so the run restarted it")
-        await asyncio.gather(*(self.lifecycle.restart(name, one, gracefully=self.persistent) for name, one in sidecars.items()))
+        with self.incidents.acting_on(*sidecars):
+            await asyncio.gather(
+                *(self.lifecycle.restart(name, one, gracefully=self.persistent) for name, one in sidecars.items())
+            )
         return bool(sidecars)

@@ -65,6 +65,9 @@ class ContainerLimits:
         self._meters: dict[str, asyncio.Task[None]] = {}
         self._usage: dict[tuple[str, ConditionName], tuple[ResourceUsage, ResourceUsage]] = {}
         self._killed: set[tuple[str, ConditionName]] = set()
+        self._applied: dict[tuple[str, ConditionName], set[float]] = {}
+        """The original limit of each container, and all that this process has set."""
+        self.changed_outside: set[tuple[str, float]] = set()
 
     def note_oom_kill(self, member: str) -> None:
         """Record that a member reached its memory limit. A quick restart resets the counters that would show that."""
@@ -117,6 +120,9 @@ class ContainerLimits:
             first, last = self._usage.get((member, lever), (ResourceUsage.zero(), ResourceUsage.zero()))
             limit = resource.limit(container.facts["HostConfig"])
             layers = [layer.name for layer in self._layers(member) if layer.lever == lever]
+            if layers and limit not in self._applied.get((container.id, lever), {limit}):
+                self.changed_outside.add((member, limit))
+                layers = []
             figures = resource.measure(limit, first, last) | {Figure.PROCESSES_OUTSIDE: float(not limit)}
             if (member, lever) in self._killed:
                 figures[Figure.LIMIT_HITS] = max(1.0, figures[Figure.LIMIT_HITS])
@@ -158,6 +164,7 @@ class ContainerLimits:
         limits = [resource.limit(before), *(layer.limit for layer in layers if layer.name != without)]
         limit = min(filter(None, limits), default=0)
         body = resource.build_update(before, limit)
+        self._applied.setdefault((container.id, lever), {limits[0]}).add(resource.limit({**before, **body}))
         update = asyncio.create_task(self._update(container, body))
         try:
             await asyncio.wait([update], timeout=_BLOCKED_UPDATE_S)

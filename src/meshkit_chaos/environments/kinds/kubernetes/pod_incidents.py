@@ -6,6 +6,9 @@ import asyncio
 import contextlib
 from typing import Final
 
+from msgspec import UNSET, UnsetType
+
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import EVENTS, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
@@ -20,7 +23,7 @@ class PodIncidents:
 
     def __init__(self, api: KubeApi, namespace: str, pods: WorkloadPods) -> None:
         self._api, self._namespace, self._pods = api, namespace, pods
-        self._notes: dict[tuple[str, str], None] = {}
+        self._notes: dict[tuple[str, str], int | UnsetType] = {}
         self._explained: set[str] = set()
         """The ids of containers and pods whose end needs no report, or has had one."""
         self._own_exits: set[str] = set()
@@ -28,8 +31,8 @@ class PodIncidents:
         self._nodes: dict[str, str] = {}
         self._places: dict[str, MemberPod] = {}
 
-    def note(self, where: str, message: str) -> None:
-        self._notes[where, message] = None
+    def note(self, where: str, message: str, *, outside: bool = False) -> None:
+        self._notes.setdefault((where, message), SystemClock().monotonic_ns() if outside else UNSET)
 
     def expect_exit(self, pod: MemberPod) -> None:
         """Record that a fault ends a member's container on purpose."""
@@ -44,7 +47,7 @@ class PodIncidents:
             if (earlier := self._nodes.pop(member, "")) and pod.node not in {"", earlier}:
                 self.note(f"pod {pod.name}", f"it now runs on the node {pod.node} instead of {earlier}")
         notes, self._notes = self._notes, {}
-        return [ProblemNoted(where=where, message=message) for where, message in notes]
+        return [ProblemNoted(where=where, message=message, outside_at=at) for (where, message), at in notes.items()]
 
     async def watch(self) -> None:
         """Collect incidents until this call is cancelled."""
@@ -70,7 +73,8 @@ class PodIncidents:
         if disruption or gone or pod.terminating:
             self._explained.add(pod.uid)
             how = f"evicted ({disruption.get('reason')}: {disruption.get('message')})" if disruption else "deleted"
-            self.note(f"pod {pod.name}", f"it was {how}, but not by this run")
+            by_kubelet = dig(disruption, "reason") == "TerminationByKubelet" or dig(pod.raw, "status.reason") == "Evicted"
+            self.note(f"pod {pod.name}", f"it was {how}, but not by this run", outside=not by_kubelet)
             return
         for status in _statuses(pod):
             where = f"pod {pod.name}, container {status['name']}"

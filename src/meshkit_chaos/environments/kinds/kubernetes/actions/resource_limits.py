@@ -118,6 +118,8 @@ class PodLimits:
         self._locks = {member: asyncio.Lock() for member in ("", *scope.pods.members)}
         self._meters = PodMeters(scope)
         self._earlier_kills: dict[str, set[str]] = {}
+        self._applied: dict[str, set[Decimal]] = {}
+        """The original limits of each container, and all that this process has set."""
 
     async def impose(self, member: str, condition: CpuLimit | MemoryLimit, layer: str) -> None:
         """Lower the CPU or memory limit of a member's pod, and start measuring the effect.
@@ -143,6 +145,7 @@ class PodLimits:
             if resource == "memory" and meter.latest is not None:
                 _require_above_usage(member, limit, meter.latest, pod)
             resized = structs.replace(known, layers={**known.layers, layer: (resource, limit)})
+            self._applied.setdefault(known.key, set()).update((limit, parse_quantity(original)))
             await self._write_undo_record(resized)
             await self._resize(resized)
             self._reset_counters(member, pod.uid, resource)
@@ -212,8 +215,18 @@ class PodLimits:
             or {_UNREPLACED: self._read_limit(member, pod, "memory")}
             for record in decode_notes(notes, _NOTE_PREFIX, _ResizeRecord)
             for member, pod in pods.items()
-            if record.is_for(pod)
+            if record.is_for(pod) and not self._notice_outside_resize(pod, record)
         }
+
+    def _notice_outside_resize(self, pod: MemberPod, record: _ResizeRecord) -> bool:
+        """Return whether someone else has replaced a fault's limit, and report that."""
+        for resource, _ in record.layers.values():
+            limit, known = dig(pod.spec, f"resources.limits.{resource}", "0"), self._applied.get(record.key)
+            if known and parse_quantity(limit) not in known:
+                message = f"it got the {resource} limit {limit} from outside the run, and the revert replaced that limit"
+                self._scope.incidents.note(f"pod {pod.name}", message)
+                return True
+        return False
 
     def _read_limit(self, member: str, pod: MemberPod, resource: str) -> Reading:
         """Return a pod's current limit for one resource, and how often the container has reached it."""

@@ -1,0 +1,25 @@
+"""Finds the changes that someone else made during a run, such as a deployment. Later outages are not blamed on the system."""
+
+from __future__ import annotations
+
+from msgspec import UNSET
+
+from meshkit_chaos.faults import Impose, NamedLever
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import ExcusedPeriod, Record
+from meshkit_chaos.run_journal.gateway_outage_finder import NOTED_WITHIN_NS
+
+
+def find_outside_changes(record: Record) -> tuple[ExcusedPeriod, ...]:
+    """Return a period from each outside change to the end of the run.
+
+    Custom actions, and systems that fence their members, use the same APIs as an outsider. Runs with either have no periods.
+    """
+    for _, intent in record.of(ev.FaultIntended):
+        if intent.may_exit or any(isinstance(one, Impose) and isinstance(one.condition, NamedLever) for one in intent.calls):
+            return ()
+    return tuple(
+        ExcusedPeriod(start=one.outside_at - NOTED_WITHIN_NS, end=record.entries[-1].t, reason=f"{one.where}: {one.message}")
+        for _, one in record.of(ev.ProblemNoted)
+        if one.outside_at is not UNSET
+    )

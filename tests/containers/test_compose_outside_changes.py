@@ -1,0 +1,48 @@
+"""A colleague's change during a run is named, and gives neither a pass nor a fail."""
+
+from __future__ import annotations
+
+import pytest
+from private_docker_engine import run_checked
+from small_compose_project import STAGING, mesh_of, running_project, shell_service, write_scenario
+
+from meshkit_chaos.run_journal import events as ev
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
+STACK = f"services: {{a: {shell_service('true')}, b: {shell_service('true')}, store: {shell_service('true')}}}"
+
+
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(
+    ("change", "repair", "code"),
+    [("stop", "start", 2), ("pause", "unpause", 2), ("down", "up -d", 2), ("exec -T store busybox killall httpd", "ps", 1)],
+)
+def test_an_outage_after_an_outside_change_is_inconclusive(corner, change, repair, code):
+    """A process that dies inside its container is still the system's failure."""
+    probe = "  stored: {probe: {http: {url: 'http://store:8080/hostname'}, timeout: 1s}}"
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), STACK) as compose:
+        step = "{fault: pause, target: {names: [a]}, hold: 10s}, {wait: 6s}"
+        write_scenario(corner.folder, step, "{stay: stored, during: hold, tolerate: 2s}", more=probe)
+        run = corner.run("trial")
+        run.reached(ev.FaultInjected)
+        run_checked(*compose, *change.split(), *([] if code == 1 else ["store"]))
+        run.reached(ev.RevertDone)
+        run_checked(*compose, *repair.split(), "store")
+        assert (run.ended(within=180), "Docker API" in run.said()) == (code, code == 2), run.said()
+
+
+@pytest.mark.parametrize(
+    ("fault", "option"),
+    [
+        ("memory-pressure, with: {left: 8mb}", "-m256m --memory-swap=256m"),
+        ("cpu-pressure, with: {share: 1%}", "--cpu-quota=70000"),
+    ],
+)
+def test_a_limit_from_outside_ends_the_fault(engine, corner, fault, option):
+    """The report gives the value that the revert replaced."""
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), STACK):
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}", "{stay: answers, during: hold}")
+        run = corner.run("trial")
+        run.reached(ev.EffectObserved)
+        engine.docker("update", *option.split(), "staging-a-1")
+        assert (run.ended(within=180), "from outside the run" in run.said()) == (2, True), run.said()
