@@ -144,3 +144,12 @@ def test_a_fault_is_reverted_in_a_pod_with_exited_helpers(namespace):
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGTERM)
         eventually(lambda: not running(), what="the helper exits")
+
+
+@nightly
+def test_a_fault_is_reverted_although_the_lease_was_deleted(namespace):
+    """The Lease had the only undo record in the cluster."""
+    system = EchoSystem(namespace).describe(step("partition"))
+    with system.claimed(), injected(system, shape(cut=True)):
+        namespace.kubectl("delete", "lease", "meshkit-chaos")
+        assert system.observe()["echo-0"].layers == ("fault",)

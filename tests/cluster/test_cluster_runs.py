@@ -99,3 +99,17 @@ def test_a_container_that_stays_unready_is_not_clean(namespace, broken):
     namespace.kubectl("delete", "pod", "echo-0")
     namespace.wait_ready("statefulset/echo")
     assert system.run("recover", "--env", "echo.yaml", "--wait", "1m") == 0, system.output
+
+
+@nightly
+@pytest.mark.parametrize("objective", ["converge", "recover"])
+@pytest.mark.parametrize(("delay", "code"), [("0", 0), ("40", 1)])
+def test_a_deployments_new_pod_counts_while_the_old_one_lingers(namespace, objective, delay, code):
+    """The old pod stops serving at once, but takes 20 seconds to exit."""
+    member = container(env=[{"name": "START_DELAY", "value": delay}])
+    member["command"][-1] = member["command"][-1].replace('log("term")', 'os.execlp("sleep", "sleep", "20")')
+    system = EchoSystem(namespace, workload(member, kind="Deployment", replicas=1))
+    system.describe(
+        step("rolling-restart"), scenario={"objectives": [{objective: "up", "within": "12s", "disturbance": "optional"}]}
+    )
+    assert system.run("run") == code, system.output

@@ -127,6 +127,10 @@ class MemberPod:
         return self.running and bool(self.status.get("ready")) and not self.terminating
 
     @property
+    def all_ready(self) -> bool:
+        return any((one["type"], one["status"]) == ("Ready", "True") for one in dig(self.raw, "status.conditions", ()))
+
+    @property
     def ready_containers(self) -> set[str]:
         """The names of the pod's containers and sidecars that are running and pass their readiness probes."""
         statuses = (*dig(self.raw, "status.initContainerStatuses", ()), *dig(self.raw, "status.containerStatuses", ()))
@@ -261,12 +265,16 @@ def assign_slots(members: Sequence[str], before: Mapping[str, str], pods: Mappin
     """Assign the pods of a Deployment to members, and return the pod name for each member.
 
     A member keeps its pod from ``before`` while that pod is alive. Members without a pod get the oldest unassigned pods.
+    A terminating pod gives way as soon as its replacement is ready, because clients then use the replacement.
     """
     alive = {name: pod.raw for name, pod in pods.items() if dig(pod.raw, "status.phase") not in {"Failed", "Succeeded"}}
     kept = {member: name for member, name in before.items() if name in alive and member in members}
     new = [name for name, pod in alive.items() if name not in kept.values() and not dig(pod, "metadata.deletionTimestamp")]
     new.sort(key=lambda name: (dig(alive[name], "metadata.creationTimestamp", ""), name))
-    return kept | dict(zip((member for member in members if member not in kept), new, strict=False))
+    free = [member for member in members if member not in kept]
+    leaving = [member for member, name in kept.items() if pods[name].terminating]
+    ready = [name for name in new[len(free) :] if pods[name].all_ready]
+    return kept | dict(zip(free, new, strict=False)) | dict(zip(leaving, ready, strict=False))
 
 
 def format_label_selector(selector: KubeObject) -> str:

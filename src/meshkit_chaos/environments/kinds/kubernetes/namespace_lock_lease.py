@@ -42,6 +42,11 @@ def seconds_until_expiry(lease: KubeObject, now: float) -> float:
     return max(0, parse_timestamp(renewed) + int(dig(lease, "spec.leaseDurationSeconds", 0)) - now)
 
 
+def _notes_of(lease: KubeObject | None) -> dict[str, str]:
+    annotations = dig(lease, "metadata.annotations", {})
+    return {key.removeprefix(_NOTE_PREFIX): text for key, text in annotations.items() if key.startswith(_NOTE_PREFIX)}
+
+
 def decode_notes(notes: Mapping[str, str], prefix: str, record_type: type[T]) -> list[T]:
     """Decode the undo records whose keys start with ``prefix``. Raises EnvironmentProblem."""
     try:
@@ -64,7 +69,8 @@ class NamespaceLease:
         self.taken_from = ""
         """The other holder whose expired Lease this process took over, if any."""
         self._renewing: asyncio.Task[None] | None = None
-        self._writing = asyncio.Lock()
+        self._writing, self._finding = asyncio.Lock(), asyncio.Lock()
+        self._written: KubeObject = {}
 
     @property
     def acquired(self) -> bool:
@@ -122,7 +128,7 @@ class NamespaceLease:
 
     def _start_renewing(self, lease: KubeObject) -> None:
         """Remember a Kubernetes Lease that was just acquired, and start renewing it in the background."""
-        self._uid = lease["metadata"]["uid"]
+        self._uid, self._written = lease["metadata"]["uid"], lease
         self._renewing = asyncio.create_task(self._renew_forever())
 
     async def _renew_forever(self) -> None:
@@ -134,9 +140,20 @@ class NamespaceLease:
 
     async def _find_own_lease(self) -> KubeObject | None:
         """Return the Lease object if this holder still has it, otherwise None."""
-        found = await self._api.find(self._path)
+        found = await self._api.find(self._path) or await self._restore_deleted_lease()
         same = dig(found, "spec.holderIdentity") == self._holder and self._uid in {"", dig(found, "metadata.uid")}
         return found if same else None
+
+    async def _restore_deleted_lease(self) -> KubeObject | None:
+        """Create the Lease again if it was deleted before it expired, because its undo records are still needed."""
+        async with self._finding:
+            if not (self._uid and _notes_of(self._written) and seconds_until_expiry(self._written, self._api.now())):
+                return None
+            metadata = {"name": LEASE_NAME, "annotations": self._written["metadata"]["annotations"]}
+            with contextlib.suppress(ApiRefusal):  # it exists again, or its namespace is being deleted
+                created = await self._api.create(LEASES.path(self._namespace), LEASES.new(metadata, spec=self._build_spec()))
+                self._uid = created["metadata"]["uid"]
+            return await self._api.find(self._path)
 
     async def notes(self) -> dict[str, str]:
         """Return the undo records that this run stored as annotations on its Kubernetes Lease, by key.
@@ -144,8 +161,7 @@ class NamespaceLease:
         They describe changes, such as scaling or resizing, that deleting the Lease's owned objects does not revert. The result
         is empty if the Lease has another holder.
         """
-        annotations = dig(await self._find_own_lease(), "metadata.annotations", {})
-        return {key.removeprefix(_NOTE_PREFIX): text for key, text in annotations.items() if key.startswith(_NOTE_PREFIX)}
+        return _notes_of(await self._find_own_lease())
 
     async def renew(self, notes: Mapping[str, str] | None = None) -> None:
         """Renew the Kubernetes Lease, and store the undo records in ``notes`` on it as annotations.
@@ -165,7 +181,7 @@ class NamespaceLease:
                 }
                 found["metadata"]["annotations"] = {key: text for key, text in annotations.items() if text}
                 try:
-                    await self._api.replace(self._path, {**found, "spec": self._build_spec()})
+                    self._written = await self._api.replace(self._path, {**found, "spec": self._build_spec()})
                 except ApiRefusal as error:
                     if error.status != HTTPStatus.CONFLICT or not retries_left:
                         raise
@@ -181,6 +197,7 @@ class NamespaceLease:
             if self._uid and await self._find_own_lease() is not None:
                 await clean_up()
                 async with self._writing:
+                    self._written = {}
                     await self._api.delete(self._path, uid=self._uid)
         finally:
             self._uid = ""

@@ -160,12 +160,14 @@ class PodStopper:
     async def _wait_until_exited(self, member: str, old: MemberPod, *, stays_down: bool) -> None:
         """Wait until a member's container is not running or, unless it ``stays_down``, has been replaced."""
 
-        def has_exited(pod: MemberPod | None) -> bool:
-            return pod is None or not pod.running or (not stays_down and pod.identity != old.identity)
+        def has_exited(found: KubeObject | None) -> bool:
+            pod = MemberPod(found or {}, old.container)
+            return not pod.running or (not stays_down and pod.identity != old.identity)
 
         hint = "`stop_within` must be longer than the pod's terminationGracePeriodSeconds"
         async with fail_after(self._scope.stop_within, f"{member} did not exit", hint=hint):
-            await self._scope.pods.until(member, has_exited)
+            await self._scope.api.wait_for_object(PODS.path(self._scope.namespace), old.name, has_exited)
+        await self._scope.pods.fetch_pods()
 
     async def _scale_down(self, member: str) -> None:
         """Stop the last member by scaling its StatefulSet down by one.

@@ -12,7 +12,7 @@ from msgspec import Struct
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.actions.kill_and_stop import evict
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NODES, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NODES, PODS, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
 from meshkit_chaos.faults import Reading
@@ -88,7 +88,9 @@ class NodeDrains:
                     rejection = error.said
                 await asyncio.sleep(1)
         async with fail_after(scope.stop_within, f"pod {pod.name} did not leave the node {pod.node}"):
-            await scope.pods.until(member, lambda now: now is None or now.uid != pod.uid)
+            await scope.api.wait_for_object(
+                PODS.path(scope.namespace), pod.name, lambda now: dig(now, "metadata.uid") != pod.uid
+            )
 
     async def lift(self, member: str = "", layer: str = "") -> None:
         """End one member's part in a drain, or all drains, and uncordon the nodes that no drain needs any more."""
