@@ -145,7 +145,7 @@ def test_a_limit_from_outside_ends_the_fault(namespace):
     with system.claimed():
         system.pull(Impose(member="echo-0", condition=MemoryLimit(more=8 * 10**6), layer="memory", lasting=LONG))
         assert system.observe()["echo-0"].conditions
-        patch = "spec: {containers: [{name: main, resources: {limits: {memory: 99Mi}}}]}"
+        patch = "spec: {containers: [{name: main, resources: {limits: {memory: 128Mi}}}]}"
         namespace.kubectl("patch", "pod", "echo-0", "--subresource=resize", "--patch", patch)
         assert not system.observe()["echo-0"].conditions
-        assert "99Mi" in system.environment.take_incidents()[0].message
+        assert "128Mi" in system.environment.take_incidents()[0].message

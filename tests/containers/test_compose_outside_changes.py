@@ -36,6 +36,7 @@ def test_an_outage_after_an_outside_change_is_inconclusive(corner, change, repai
     [
         ("memory-pressure, with: {left: 8mb}", "-m256m --memory-swap=256m"),
         ("cpu-pressure, with: {share: 1%}", "--cpu-quota=70000"),
+        ("cpu-pressure, with: {share: 1%}", "--cpu-quota=-1"),
     ],
 )
 def test_a_limit_from_outside_ends_the_fault(engine, corner, fault, option):

@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import Struct, structs
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.expected_limits import ExpectedLimits
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import (
     LIMIT_SETTINGS,
@@ -65,8 +66,7 @@ class ContainerLimits:
         self._meters: dict[str, asyncio.Task[None]] = {}
         self._usage: dict[tuple[str, ConditionName], tuple[ResourceUsage, ResourceUsage]] = {}
         self._killed: set[tuple[str, ConditionName]] = set()
-        self._applied: dict[tuple[str, ConditionName], set[float]] = {}
-        """The original limit of each container, and all that this process has set."""
+        self._expected = ExpectedLimits()
         self.changed_outside: set[tuple[str, float]] = set()
 
     def note_oom_kill(self, member: str) -> None:
@@ -119,8 +119,8 @@ class ContainerLimits:
         for lever, resource in RESOURCES.items():
             first, last = self._usage.get((member, lever), (ResourceUsage.zero(), ResourceUsage.zero()))
             limit = resource.limit(container.facts["HostConfig"])
-            layers = [layer.name for layer in self._layers(member) if layer.lever == lever]
-            if layers and limit not in self._applied.get((container.id, lever), {limit}):
+            layers = [layer.name for layer in self._layers(member) if layer.lever == lever and layer.applies_to(container)]
+            if layers and not self._expected.admit((container.id, lever), limit):
                 self.changed_outside.add((member, limit))
                 layers = []
             figures = resource.measure(limit, first, last) | {Figure.PROCESSES_OUTSIDE: float(not limit)}
@@ -164,7 +164,7 @@ class ContainerLimits:
         limits = [resource.limit(before), *(layer.limit for layer in layers if layer.name != without)]
         limit = min(filter(None, limits), default=0)
         body = resource.build_update(before, limit)
-        self._applied.setdefault((container.id, lever), {limits[0]}).add(resource.limit({**before, **body}))
+        self._expected.announce((container.id, lever), resource.limit({**before, **body}), original=limits[0])
         update = asyncio.create_task(self._update(container, body))
         try:
             await asyncio.wait([update], timeout=_BLOCKED_UPDATE_S)

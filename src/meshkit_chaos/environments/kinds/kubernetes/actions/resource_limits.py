@@ -20,6 +20,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct, structs
 
+from meshkit_chaos.environments.expected_limits import ExpectedLimits
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
 from meshkit_chaos.environments.kinds.kubernetes.actions.cgroup_counters import CgroupSample
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import MeteredSpan, PodMeter, PodMeters
@@ -118,8 +119,7 @@ class PodLimits:
         self._locks = {member: asyncio.Lock() for member in ("", *scope.pods.members)}
         self._meters = PodMeters(scope)
         self._earlier_kills: dict[str, set[str]] = {}
-        self._applied: dict[str, set[Decimal]] = {}
-        """The original limits of each container, and all that this process has set."""
+        self._expected = ExpectedLimits()
 
     async def impose(self, member: str, condition: CpuLimit | MemoryLimit, layer: str) -> None:
         """Lower the CPU or memory limit of a member's pod, and start measuring the effect.
@@ -145,7 +145,6 @@ class PodLimits:
             if resource == "memory" and meter.latest is not None:
                 _require_above_usage(member, limit, meter.latest, pod)
             resized = structs.replace(known, layers={**known.layers, layer: (resource, limit)})
-            self._applied.setdefault(known.key, set()).update((limit, parse_quantity(original)))
             await self._write_undo_record(resized)
             await self._resize(resized)
             self._reset_counters(member, pod.uid, resource)
@@ -221,8 +220,8 @@ class PodLimits:
     def _notice_outside_resize(self, pod: MemberPod, record: _ResizeRecord) -> bool:
         """Return whether someone else has replaced a fault's limit, and report that."""
         for resource, _ in record.layers.values():
-            limit, known = dig(pod.spec, f"resources.limits.{resource}", "0"), self._applied.get(record.key)
-            if known and parse_quantity(limit) not in known:
+            limit = dig(pod.spec, f"resources.limits.{resource}", "0")
+            if not self._expected.admit((record.key, resource), float(parse_quantity(limit))):
                 message = f"it got the {resource} limit {limit} from outside the run, and the revert replaced that limit"
                 self._scope.incidents.note(f"pod {pod.name}", message)
                 return True
@@ -296,6 +295,9 @@ class PodLimits:
             resized.before, dict(sorted(resized.layers.values(), reverse=True))
         )  # the smallest comes last and wins
         resources["requests"] = requests or resources["requests"]
+        for resource in resources["limits"].keys() & _STEP.keys():
+            limit, original = (float(parse_quantity(one["limits"][resource])) for one in (resources, resized.before))
+            self._expected.announce((resized.key, resource), limit, original=original)
         await api.patch(f"{path}/resize", {"spec": {"containers": [{"name": resized.container, "resources": resources}]}})
         messages: list[str] = []
 
