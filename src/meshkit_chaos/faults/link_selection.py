@@ -88,7 +88,7 @@ def links_of_targets(aim: Aim) -> Links:
     return [
         (sender, tuple(peer for peer in aim.everyone if peer in receivers_of[sender]))
         for sender in aim.everyone
-        if sender in receivers_of
+        if receivers_of.get(sender)
     ]
 
 
