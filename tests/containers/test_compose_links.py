@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from lab_runs import wait_for
+from msgspec import structs
 from private_docker_engine import PrivateEngine
 from small_compose_project import SERVER, TWO_MEMBER_MESH, deployed, send_datagrams, shape_link
 
@@ -112,5 +113,20 @@ def test_rules_expire_at_their_deadline_unattended(tmp_path: Path, engine: Priva
             assert (await mesh.observe())["node-1"].layers == ("trial (in part)",)
             await mesh.pull(LIFT)
             assert (engine.rules(), (await mesh.observe())["node-1"].layers) == ([], ())
+
+    asyncio.run(work())
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("engine")
+def test_receivers_share_a_bandwidth_limit(tmp_path: Path) -> None:
+    """Each receiver's packets alone fit into the queue's burst."""
+
+    async def work() -> None:
+        async with deployed(tmp_path) as mesh:
+            receivers = ("node-2", "node-3")
+            await mesh.pull(structs.replace(shape_link(LinkPolicy(rate=8000)), towards=receivers))
+            arrivals = await asyncio.gather(*(send_datagrams(mesh, receiver=one, count=11, quiet_s=1) for one in receivers))
+            assert max(took for one in arrivals for _, took in one) > 0.5
 
     asyncio.run(work())

@@ -210,12 +210,14 @@ def build_desired_rules(
                 queued.setdefault(link[1], []).append(layer)
     queues: dict[int, Netem | None] = {}
     numbers: dict[str, int] = {}
+    identities: dict[int, object] = {}
     for receiver, applicable in queued.items():
         queue = combine_queue_settings(*(layer.call.policy for layer in applicable))
         assert queue is not None
-        # Each link has its own rate limit. Other queues are shared, because newer kernels allow only one that duplicates.
-        number = 1 + int(_short_hash((queue, receiver if queue.rate else "")), 16) % 0x7FFF
-        while number in queues and (queue.rate or queues[number] != queue):
+        # A fault's receivers share its rate limit. Equal queues are merged, as newer kernels allow only one that duplicates.
+        identity = (queue, sorted(layer.key for layer in applicable if layer.call.policy.rate))
+        number = 1 + int(_short_hash(identity), 16) % 0x7FFF
+        while identities.setdefault(number, identity) != identity:
             number += 1
         queues[number], numbers[receiver] = queue, number
         action = f"counter name seen {_send_to_queue(number)}"
