@@ -15,7 +15,7 @@ from random import Random
 
 import pytest
 from cluster_access import eventually, output_of, process_status
-from echo_system import EchoSystem, step
+from echo_system import EchoSystem, step, workload
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 HOLD_S, LEVER_TIMEOUT_S, LEASE_S = 3, 15, 30
@@ -244,3 +244,19 @@ def test_a_fault_is_recovered_long_before_it_expires(namespace, name):
     assert fault.effect(system)
     on_another_machine(system, "recover", "--env", "echo.yaml", "--wait", "1m")
     assert_restored(system)
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("whole_cluster")
+@pytest.mark.parametrize("command", [("recover", "echo.yaml"), ("run", "--allow-cordon")], ids=["recover", "run"])
+def test_a_drain_in_a_runs_own_namespace_is_recovered(namespace, tmp_path, command):
+    """The record of the cordon would be deleted with the namespace."""
+    (tmp_path / "echo.json").write_text(json.dumps(workload(replicas=1)))
+    system = EchoSystem(namespace, workload(replicas=1))
+    system.describe(step("drain-node", "8s"), namespace=None, deploy={"manifests": ["echo.json"]})
+    run_and_kill(system, FAULTS["drain"], "hold", Random(1))
+    assert has_cordon(system)
+    sleep_until(time.monotonic() + LEASE_S * (command[0] == "run"))
+    on_another_machine(system, *command)
+    assert not has_cordon(system)
+    assert "meshkit-chaos-run-" not in namespace.kubectl("get", "namespaces")

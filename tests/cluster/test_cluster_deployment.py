@@ -27,10 +27,14 @@ def test_a_confined_account_deploys_a_kustomization_and_leaves_only_logs(namespa
     (tmp_path / "k8s").mkdir()
     (tmp_path / "k8s" / "echo.json").write_text(json.dumps(workload(replicas=1)))
     (tmp_path / "k8s" / "kustomization.yaml").write_text("resources: [echo.json]")
-    system = EchoSystem(namespace, workload(replicas=1)).describe(step("kill"), namespace=None, deploy={"manifests": ["k8s"]})
+    system = EchoSystem(namespace, workload(replicas=1)).describe(
+        step("kill", "20s"), namespace=None, deploy={"manifests": ["k8s"]}
+    )
     run = system.start("run", "--out", "out")
     system.wait_for_event("fault.injected")
     (own,) = (one for one in namespace.kubectl("get", "namespaces", "--output=name").split() if "meshkit-chaos-run-" in one)
+    recovery = output_of(sys.executable, "-m", "meshkit_chaos", "recover", tmp_path / "echo.yaml")
+    assert recovery == "nothing to recover\n"  # the run is alive
     assert run.wait() == 0, system.output
     assert own not in namespace.kubectl("get", "namespaces", "--output=name")
     assert (tmp_path / "out/runs/trial/001/logs/echo-0/events.log").exists()

@@ -62,8 +62,8 @@ def recover_command(
     TARGET is the directory of a run or an invocation, the id of a running environment, or an environment file. Without TARGET,
     the command recovers every persistent environment of the current user.
 
-    A run that deployed its own environment can only be found by its directory, so pass the --out directory in a CI cleanup
-    step.
+    A run that deployed its own environment is found by its directory, so pass the --out directory in a CI cleanup step. On
+    Kubernetes, its environment file is enough.
 
     Exits with code 0 if TARGET is clean afterwards, and with code 3 otherwise.
     """

@@ -13,7 +13,9 @@ from meshkit_chaos.campaign.invocation_event_log import LOG, InvocationStarted, 
 from meshkit_chaos.campaign.result_loader import find_dirty_runs
 from meshkit_chaos.campaign.scenario_loop import RUNS
 from meshkit_chaos.clock import SystemClock, boot_id
+from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.environments.state_directory import (
     STATE,
     OpenRun,
@@ -96,9 +98,11 @@ def recover(
     if options.description is not None and target == options.description.name and not Path(target).exists():
         # The file shows which of the systems with this name is meant.
         target = None if identify_system(options.description, options.variables) else target
+    lost = []
     if target is None and options.description is not None:
         targets = _find_runs_for_environment(options.description, options.variables)
         if is_deployed(options.description):
+            lost = _recover_lost_runs(with_variables(options.description, options.variables))
             options = replace(options, description=None)  # the saved state has the commands that started its members
     else:
         targets = _find_runs_for_target(target)
@@ -106,7 +110,20 @@ def recover(
         _recover_under_lease(run, environment, options, history=history, lease_name=lease, wait=wait)
         for run, environment in targets
     ]
-    return [*recovered, *(_describe_torn_down_run(run) for run in _find_dirty_runs(target) if run not in dict(targets))]
+    return [*recovered, *lost, *(_describe_torn_down_run(run) for run in _find_dirty_runs(target) if run not in dict(targets))]
+
+
+def _recover_lost_runs(description: EnvironmentDescription) -> list[RecoveredRun]:
+    """Remove the deployments of dead runs whose results are not available, if the environment's kind can find them."""
+    found = asyncio.run(load_driver(description).recover_lost_runs(description))
+    if found is None:
+        logger.warning("to recover a run that deployed its own environment, pass its results directory")
+    return [
+        RecoveredRun(
+            run=Path(name), left=left, message=f"still wrong: {'; '.join(left)}" if left else "rolled back and removed"
+        )
+        for name, left in (found or {}).items()
+    ]
 
 
 def _find_dirty_runs(target: str | None) -> tuple[Path, ...]:

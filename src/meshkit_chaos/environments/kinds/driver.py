@@ -155,6 +155,13 @@ class Driver:
         """
         return (f"the saved state of {description.name} is missing, so resources with the marker {marker} cannot be found",)
 
+    async def recover_lost_runs(self, description: EnvironmentDescription) -> dict[str, tuple[str, ...]] | None:
+        """Remove what dead runs deployed, without their results or state, and describe what remains of each by its name.
+
+        Returns None if this kind can find such a deployment only through the run's results.
+        """
+        return None
+
     async def collect_logs(self, environment: StandingEnvironment, into: Path) -> list[LogCollected | ProblemNoted]:
         """Copy the members' logs to ``into`` before teardown, with secrets redacted, and return the journal events."""
         return []

@@ -30,7 +30,7 @@ from meshkit_chaos.environments.kinds.kubernetes.preflight import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.rbac_manifest_generator import build_rbac_manifests, right_to_create
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import LIMIT_NEEDS, find_cluster_needs
-from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace
+from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace, recover_abandoned_namespaces
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
@@ -92,6 +92,13 @@ class KubernetesDriver(Driver):
         except (CannotRun, EnvironmentProblem) as error:
             return (error.message,)
         return ()
+
+    async def recover_lost_runs(self, description: EnvironmentDescription) -> dict[str, tuple[str, ...]]:
+        try:
+            async with _open_cluster(resolve_settings(description)) as api:
+                return await recover_abandoned_namespaces(api)
+        except (CannotRun, EnvironmentProblem) as error:
+            return {description.name: (error.message,)}
 
     async def collect_logs(self, environment: StandingEnvironment, into: Path) -> list[LogCollected | ProblemNoted]:
         assert isinstance(environment, KubernetesEnvironment)

@@ -42,7 +42,7 @@ def seconds_until_expiry(lease: KubeObject, now: float) -> float:
     return max(0, parse_timestamp(renewed) + int(dig(lease, "spec.leaseDurationSeconds", 0)) - now)
 
 
-def _notes_of(lease: KubeObject | None) -> dict[str, str]:
+def notes_of(lease: KubeObject | None) -> dict[str, str]:
     annotations = dig(lease, "metadata.annotations", {})
     return {key.removeprefix(_NOTE_PREFIX): text for key, text in annotations.items() if key.startswith(_NOTE_PREFIX)}
 
@@ -147,7 +147,7 @@ class NamespaceLease:
     async def _restore_deleted_lease(self) -> KubeObject | None:
         """Create the Lease again if it was deleted before it expired, because its undo records are still needed."""
         async with self._finding:
-            if not (self._uid and _notes_of(self._written) and seconds_until_expiry(self._written, self._api.now())):
+            if not (self._uid and notes_of(self._written) and seconds_until_expiry(self._written, self._api.now())):
                 return None
             metadata = {"name": LEASE_NAME, "annotations": self._written["metadata"]["annotations"]}
             with contextlib.suppress(ApiRefusal):  # it exists again, or its namespace is being deleted
@@ -161,7 +161,7 @@ class NamespaceLease:
         They describe changes, such as scaling or resizing, that deleting the Lease's owned objects does not revert. The result
         is empty if the Lease has another holder.
         """
-        return _notes_of(await self._find_own_lease())
+        return notes_of(await self._find_own_lease())
 
     async def renew(self, notes: Mapping[str, str] | None = None) -> None:
         """Renew the Kubernetes Lease, and store the undo records in ``notes`` on it as annotations.

@@ -5,10 +5,18 @@ A namespace is deleted only if it has the environment's marker both as its label
 
 from __future__ import annotations
 
+import asyncio
+import sys
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import LABEL_PREFIX, fail_after, read_metadata
-from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
+    LABEL_PREFIX,
+    fail_after,
+    gather_all,
+    read_metadata,
+)
+from meshkit_chaos.environments.kinds.kubernetes.actions.node_drain import cordoned_nodes, uncordon
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     EVENTS,
     LEASES,
@@ -18,7 +26,12 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
     name_of,
     parse_timestamp,
 )
-from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_DURATION_S, LEASE_NAME, seconds_until_expiry
+from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import (
+    LEASE_DURATION_S,
+    LEASE_NAME,
+    notes_of,
+    seconds_until_expiry,
+)
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
@@ -52,7 +65,7 @@ async def delete_namespace(api: KubeApi, marker: str) -> None:
         return
     if read_metadata(last, "marker") != marker:
         raise EnvironmentProblem(f"namespace {name} does not have this run's label, so it was not deleted")
-    await api.delete(NAMESPACES.path(name=name), uid=last["metadata"]["uid"])
+    await _start_deletion(api, last)
 
     def is_gone(obj: KubeObject | None) -> bool:
         nonlocal last
@@ -80,12 +93,51 @@ async def fetch_latest_warning(api: KubeApi, namespace: str) -> str:
     return f"the last warning, from {dig(latest, 'involvedObject.name')}: {dig(latest, 'message')}" if latest else ""
 
 
+async def _start_deletion(api: KubeApi, namespace: KubeObject) -> None:
+    """Uncordon the run's nodes first, because the namespace's Lease is the only record of them."""
+    await uncordon(api, cordoned_nodes(notes_of(await api.find(LEASES.path(name_of(namespace), LEASE_NAME)))))
+    await api.delete(NAMESPACES.path(name=name_of(namespace)), uid=namespace["metadata"]["uid"])
+
+
+async def _list_run_namespaces(api: KubeApi) -> list[KubeObject]:
+    listed = await api.items(NAMESPACES.path(), f"{LABEL_PREFIX}lifetime=run")
+    return [one for one in listed if name_of(one) == namespace_for_marker(read_metadata(one, "marker"))]
+
+
+async def _held_until(api: KubeApi, namespace: KubeObject) -> float:
+    """Return the time at which a namespace counts as abandoned. A new namespace may have no Lease yet."""
+    lease, now = await api.find(LEASES.path(name_of(namespace), LEASE_NAME)), api.now()
+    created = parse_timestamp(namespace["metadata"]["creationTimestamp"])
+    left = seconds_until_expiry(lease or {}, now)
+    return max(created + LEASE_DURATION_S, now + left if left else 0)
+
+
 async def delete_abandoned_namespaces(api: KubeApi) -> None:
     """Start deleting the namespaces of crashed runs, whose Leases have expired. This does not wait for the deletion."""
-    for namespace in await api.items(NAMESPACES.path(), f"{LABEL_PREFIX}lifetime=run"):
-        name, metadata = name_of(namespace), namespace["metadata"]
-        young = api.now() - parse_timestamp(metadata["creationTimestamp"]) < LEASE_DURATION_S  # its Lease may not exist yet
-        if young or name != namespace_for_marker(read_metadata(namespace, "marker")):
-            continue
-        if not seconds_until_expiry(await api.find(LEASES.path(name, LEASE_NAME)) or {}, api.now()):
-            await api.delete(NAMESPACES.path(name=name), uid=metadata["uid"])
+    for namespace in await _list_run_namespaces(api):
+        if await _held_until(api, namespace) <= api.now():
+            try:
+                await _start_deletion(api, namespace)
+            except ApiRefusal as error:  # this account may not be allowed to uncordon nodes
+                sys.stderr.write(f"warning: a dead run left the namespace {name_of(namespace)}: {error.message}\n")
+
+
+async def recover_abandoned_namespaces(api: KubeApi) -> dict[str, tuple[str, ...]]:
+    """Delete the namespaces of crashed runs, and return what remains of each. A run that renews its Lease is left alone."""
+    results: dict[str, tuple[str, ...]] = {}
+
+    async def recover(namespace: KubeObject) -> None:
+        name, until = name_of(namespace), await _held_until(api, namespace)
+        sys.stderr.write(f"checking whether the run in namespace {name} is alive …\n")
+        while (latest := await _held_until(api, namespace)) > api.now():
+            if latest > until + 1:
+                return
+            await asyncio.sleep(1)
+        try:
+            await delete_namespace(api, read_metadata(namespace, "marker"))
+            results[name] = ()
+        except EnvironmentProblem as error:
+            results[name] = (error.with_hint,)
+
+    await gather_all(map(recover, await _list_run_namespaces(api)))
+    return results

@@ -46,6 +46,16 @@ def _read_record(notes: Mapping[str, str]) -> _DrainRecord:
     return next(iter(decode_notes(notes, _NOTE, _DrainRecord)), _DrainRecord())
 
 
+def cordoned_nodes(notes: Mapping[str, str]) -> frozenset[str]:
+    return _read_record(notes).cordoned
+
+
+async def uncordon(api: KubeApi, nodes: frozenset[str]) -> None:
+    if nodes:
+        existing = nodes & (await fetch_zones(api)).keys()  # an autoscaler may remove empty nodes
+        await gather_all(api.patch(NODES.path(name=node), {"spec": {"unschedulable": None}}) for node in existing)
+
+
 class NodeDrains:
     """Injects, observes and reverts ``drain-node`` and ``zone-outage``. Every method raises EnvironmentProblem."""
 
@@ -99,10 +109,7 @@ class NodeDrains:
                 return
             kept = tuple(one for one in record.drains if member and (one.member, one.layer) != (member, layer))
             needed = record.cordoned & {node for one in kept for node in one.nodes}
-            existing = record.cordoned & (await fetch_zones(self._scope.api)).keys()  # an autoscaler may remove empty nodes
-            await gather_all(
-                self._scope.api.patch(NODES.path(name=node), {"spec": {"unschedulable": None}}) for node in existing - needed
-            )
+            await uncordon(self._scope.api, record.cordoned - needed)
             await self._write_record(_DrainRecord(drains=kept, cordoned=needed))
 
     async def _write_record(self, record: _DrainRecord) -> None:
