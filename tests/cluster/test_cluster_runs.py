@@ -113,3 +113,14 @@ def test_a_deployments_new_pod_counts_while_the_old_one_lingers(namespace, objec
         step("rolling-restart"), scenario={"objectives": [{objective: "up", "within": "12s", "disturbance": "optional"}]}
     )
     assert system.run("run") == code, system.output
+
+
+@nightly
+@pytest.mark.parametrize("kind", ["StatefulSet", "Deployment"])
+def test_a_scale_up_gives_no_pass(namespace, kind):
+    """The new pod could have hidden the fault from the clients."""
+    system = EchoSystem(namespace, workload(kind=kind, replicas=1)).describe(step("pause", "8s"))
+    run = system.start("run", "--out", "out")
+    system.wait_for_event("fault.injected")
+    namespace.kubectl("scale", kind, "echo", "--replicas=2")
+    assert (run.wait(), "scale-up" in system.output) == (2, True), system.output

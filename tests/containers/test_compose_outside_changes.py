@@ -47,3 +47,16 @@ def test_a_limit_from_outside_ends_the_fault(engine, corner, fault, option):
         run.reached(ev.EffectObserved)
         engine.docker("update", *option.split(), "staging-a-1")
         assert (run.ended(within=180), "from outside the run" in run.said()) == (2, True), run.said()
+
+
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(("change", "plan_code"), [("up -d --no-recreate --scale b=2 b", 2), ("restart store", 0)])
+def test_a_change_that_may_help_the_system_gives_no_pass(corner, change, plan_code):
+    """Later runs are rejected while a replica is not listed."""
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), STACK) as compose:
+        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 8s}", "{recover: answers, within: 9s}")
+        run = corner.run("trial")
+        run.reached(ev.FaultInjected)
+        run_checked(*compose, *change.split())
+        assert (run.ended(within=180), "Docker API" in run.said()) == (2, True), run.said()
+        assert [corner.command(name)[0] for name in ("plan", "run")] == [plan_code] * 2

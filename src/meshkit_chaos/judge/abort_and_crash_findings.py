@@ -8,6 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from msgspec import UNSET
+
+from meshkit_chaos.judge.outside_changes import find_outside_changes
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, OutcomeName
 from meshkit_chaos.plan.graph_node_types import AdjustNode, HoldNode, InjectNode, Node, OmittedFaultNode, RevertNode, UntilNode
 from meshkit_chaos.run_journal import events as ev
@@ -148,8 +151,10 @@ def judge_deaths(record: Record) -> Iterator[Finding]:
 def judge_problems(record: Record) -> Iterator[Finding]:
     """Yield an informational finding for each problem in the tool itself during the run.
 
-    These do not affect the verdict, because any samples that they cost already count as unknown.
+    These do not affect the verdict, because any samples that they cost already count as unknown. A change from outside
+    the run does, because it may have repaired the system or weakened the fault.
     """
+    disturbed = bool(find_outside_changes(record))
     for entry, event in record.of(ev.ProblemNoted):
         yield Finding(
             about="outcome",
@@ -157,5 +162,5 @@ def judge_problems(record: Record) -> Iterator[Finding]:
             verdict="inconclusive",
             sentence=f"{event.where}: {event.message}",
             evidence=(entry.seq,),
-            informational=True,
+            informational=not disturbed or event.outside_at is UNSET,
         )

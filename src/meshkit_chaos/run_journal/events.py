@@ -406,8 +406,8 @@ class SecretLeaked(Event, frozen=True, kw_only=True, tag="secret.leaked"):
 
 
 class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
-    """The tool, a plug-in or a service had a problem, and the run continued. If something outside the run stopped a service,
-    ``outside_at`` is the time at which that was noticed, and later failures are inconclusive.
+    """The tool, a plug-in or a service had a problem, and the run continued. If something outside the run changed the system,
+    ``outside_at`` is the time at which that was noticed, and the run cannot pass.
     """
 
     where: str

@@ -102,11 +102,14 @@ class IncidentWatcher:
             await asyncio.sleep(_RECONNECT_S)
 
     async def _learn_names(self) -> None:
-        self._names |= {one.id: name for name, one in (await self._containers.listed()).items()}
+        listed = await self._containers.listed()
+        self._names |= {one.id: name for name, one in listed.items()}
+        for name in self._containers.find_unlisted_replicas(listed):
+            self._outside.setdefault((name, "started"), self._clock.monotonic_ns())
 
     async def _count(self, event: Mapping[str, Any]) -> None:
         container, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
-        if container not in self._names:
+        if container not in self._names or event["Action"] == "start":
             await self._learn_names()
         name = self._names.get(container, attributes["name"])
         incidents = self._incidents[name]

@@ -232,6 +232,20 @@ class ProjectContainers:
         self.last_running |= {name: one for name, one in found.items() if one.up}
         return found
 
+    def find_unlisted_replicas(self, found: Mapping[str, Container]) -> list[str]:
+        """Return the running containers that belong to a member's service, but that no fault would reach."""
+        services = {one.labels[SERVICE_LABEL] for name, one in found.items() if name in self.members}
+        return [
+            name for name, one in found.items() if one.up and name not in self.members and one.labels[SERVICE_LABEL] in services
+        ]
+
+    def require_all_replicas_listed(self, found: Mapping[str, Container]) -> None:
+        if names := self.find_unlisted_replicas(found):
+            raise EnvironmentProblem(
+                f"project {self.project} also runs {', '.join(names)}, which would escape every fault",
+                hint="raise `replicas` in the environment file, or list each replica as SERVICE-1, SERVICE-2 and so on",
+            )
+
     async def recently_listed(self, max_age_s: float) -> dict[str, Container]:
         """Return a listing that was requested at most ``max_age_s`` ago. One for each probe would overload the Engine."""
         now = asyncio.get_running_loop().time()

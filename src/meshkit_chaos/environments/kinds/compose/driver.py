@@ -218,6 +218,7 @@ async def _review(plans: Sequence[Plan]) -> DeploymentReview:
         try:
             if compose_settings_of(description).project:
                 found = await _require_containers(engine, state)
+                open_containers(engine, state).require_all_replicas_listed(found)
                 risks = describe_restart_risks(found, [spec.name for spec in state.members if not spec.once], plans)
                 return DeploymentReview(warnings=[_describe_existing_data(state, found), *risks])
             survey = await survey_project(engine, state, ComposeProject(state, dry_run=True), plans)

@@ -196,6 +196,7 @@ class ComposeEnvironment:
             for name in self._specs:
                 await self._hooks.service_of(await self.containers.require(name))
             found = await self.containers.all()
+            self.containers.require_all_replicas_listed(found)
             self._were_healthy = [name for name, one in found.items() if one.health == "healthy"]
             if self._settings.project:
                 self._warnings = list(describe_restart_risks(found, self._specs, [plan]))

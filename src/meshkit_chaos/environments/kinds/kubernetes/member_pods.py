@@ -170,6 +170,8 @@ class WorkloadPods:
     def __init__(self, api: KubeApi, mesh: KubernetesSettings, *, folder: Path | None) -> None:
         self.last: dict[str, MemberPod] = {}
         self.members = tuple(member for group in mesh.groups for member in group.members)
+        self.grown: set[str] = set()
+        """The workloads that were seen with more pods than members."""
         self._api, self._mesh = api, mesh
         self._file = folder / _SLOTS_FILE if folder is not None else None
         self._workloads: dict[str, KubeObject] = {}
@@ -229,6 +231,8 @@ class WorkloadPods:
         else:
             names = assign_slots(slots, self._slots, pods)
             self._save_slots({slot: name for slot, name in self._slots.items() if slot not in slots} | names)
+        if sum(pod.has_network for pod in pods.values()) > len(slots):
+            self.grown.add(group.label)
         found = {member: pod for member, pod in self.last.items() if not any(member in one.members for one in groups)}
         for one in groups:
             container = one.container or default_container(self._workloads[group.label])

@@ -58,7 +58,10 @@ class PodIncidents:
         for member, pod in self._pods.last.items():
             self._nodes[member] = pod.node
             self._explained.update(end.get("containerID", "") for status in _statuses(pod) for end in _exits(status))
+        self._pods.grown.clear()
         while True:
+            for workload in self._pods.grown:
+                self.note(workload, "a rollout or scale-up added a pod, which no fault reached", outside=True)
             current = {pod.uid: pod for pod in self._pods.last.values()}
             self._places |= current
             for uid, pod in self._places.items():

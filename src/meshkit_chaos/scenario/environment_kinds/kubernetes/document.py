@@ -106,7 +106,7 @@ def _lint_description(text: KubernetesText, description: EnvironmentDescription,
         at.child("namespace").report("MC122", message, hint="remove `namespace` or `deploy`", of_key=True)
     groups = kubernetes_settings_of(description).groups
     if text.stop_by == "scaling" and (len(groups) > 1 or groups[0].kind == "deployment"):
-        message = "scaling down stops a known member only if all members are the pods of one StatefulSet"
+        message = "scaling down stops a known member only if all members are separate pods of one StatefulSet"
         at.child("stop_by").report("MC128", message, hint="use deletion or eviction")
     if len(groups) > len({group.label for group in groups}) and not text.helper_image:
         message = "Chaos Mesh acts on whole pods, so members cannot share a pod"
