@@ -260,3 +260,24 @@ def test_a_drain_in_a_runs_own_namespace_is_recovered(namespace, tmp_path, comma
     on_another_machine(system, *command)
     assert not has_cordon(system)
     assert "meshkit-chaos-run-" not in namespace.kubectl("get", "namespaces")
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("whole_cluster")
+def test_a_dead_run_on_a_persistent_namespace_is_reported(namespace, tmp_path):
+    """Another machine must not delete what ``env up`` created. The advice works."""
+    (tmp_path / "echo.json").write_text(json.dumps(workload(replicas=1)))
+    system = EchoSystem(namespace, workload(replicas=1))
+    system.describe(step("drain-node", "1m"), namespace=None, deploy={"manifests": ["echo.json"]})
+    assert system.run("env", "up", "echo.yaml") == 0, system.output
+    with killed_afterwards(system.start("run", "--env", "echo", "--out", "out", "--allow-cordon")):
+        system.wait_for_event("fault.injected")
+    assert system.run("recover", "echo.yaml", MESHKIT_CHAOS_STATE=str(tmp_path / "other-state")) == 3, system.output
+    copy = json.loads((tmp_path / "echo.yaml").read_text()) | {
+        "namespace": system.output.split("`namespace: ")[1].split("`")[0]
+    }
+    del copy["deploy"]
+    (tmp_path / "copy.yaml").write_text(json.dumps(copy))
+    on_another_machine(system, "recover", "copy.yaml")
+    assert not has_cordon(system)
+    assert system.run("env", "down", "echo") == 0, system.output

@@ -98,11 +98,11 @@ def recover(
     if options.description is not None and target == options.description.name and not Path(target).exists():
         # The file shows which of the systems with this name is meant.
         target = None if identify_system(options.description, options.variables) else target
-    lost = []
+    deployed = None
     if target is None and options.description is not None:
         targets = _find_runs_for_environment(options.description, options.variables)
         if is_deployed(options.description):
-            lost = _recover_lost_runs(with_variables(options.description, options.variables))
+            deployed = with_variables(options.description, options.variables)
             options = replace(options, description=None)  # the saved state has the commands that started its members
     else:
         targets = _find_runs_for_target(target)
@@ -110,7 +110,8 @@ def recover(
         _recover_under_lease(run, environment, options, history=history, lease_name=lease, wait=wait)
         for run, environment in targets
     ]
-    return [*recovered, *lost, *(_describe_torn_down_run(run) for run in _find_dirty_runs(target) if run not in dict(targets))]
+    recovered += _recover_lost_runs(deployed) if deployed is not None else ()
+    return [*recovered, *(_describe_torn_down_run(run) for run in _find_dirty_runs(target) if run not in dict(targets))]
 
 
 def _recover_lost_runs(description: EnvironmentDescription) -> list[RecoveredRun]:

@@ -99,8 +99,8 @@ async def _start_deletion(api: KubeApi, namespace: KubeObject) -> None:
     await api.delete(NAMESPACES.path(name=name_of(namespace)), uid=namespace["metadata"]["uid"])
 
 
-async def _list_run_namespaces(api: KubeApi) -> list[KubeObject]:
-    listed = await api.items(NAMESPACES.path(), f"{LABEL_PREFIX}lifetime=run")
+async def _list_run_namespaces(api: KubeApi, lifetime: str = "run") -> list[KubeObject]:
+    listed = await api.items(NAMESPACES.path(), f"{LABEL_PREFIX}lifetime={lifetime}")
     return [one for one in listed if name_of(one) == namespace_for_marker(read_metadata(one, "marker"))]
 
 
@@ -118,6 +118,7 @@ async def delete_abandoned_namespaces(api: KubeApi) -> None:
         if await _held_until(api, namespace) <= api.now():
             try:
                 await _start_deletion(api, namespace)
+                sys.stderr.write(f"deleting the namespace {name_of(namespace)} of a dead run\n")
             except ApiRefusal as error:  # this account may not be allowed to uncordon nodes
                 sys.stderr.write(f"warning: a dead run left the namespace {name_of(namespace)}: {error.message}\n")
 
@@ -133,11 +134,16 @@ async def recover_abandoned_namespaces(api: KubeApi) -> dict[str, tuple[str, ...
             if latest > until + 1:
                 return
             await asyncio.sleep(1)
+        if read_metadata(namespace, "lifetime") != "run":
+            if await api.find(LEASES.path(name, LEASE_NAME)):
+                advice = f"recover with a copy of its file that has `namespace: {name}` instead of `deploy`"
+                results[name] = (f"a run died in this namespace, which `env up` created: {advice}",)
+            return
         try:
             await delete_namespace(api, read_metadata(namespace, "marker"))
             results[name] = ()
         except EnvironmentProblem as error:
             results[name] = (error.with_hint,)
 
-    await gather_all(map(recover, await _list_run_namespaces(api)))
+    await gather_all(map(recover, await _list_run_namespaces(api) + await _list_run_namespaces(api, "until-env-down")))
     return results
