@@ -29,7 +29,8 @@ from meshkit_chaos.text_formatting import format_count, format_duration, format_
 SCHEMA = 1
 _MIN_ROUNDS = 2
 _RESTARTED_HINT = (
-    "something restarted the member, such as a liveness probe or its process manager; shorten the hold or use the fault "
+    "something restarted the member, such as a deployment, a liveness probe or its process manager; shorten the hold or use "
+    "the fault "
     "restart. In an attached environment, set `manager:` or make your action keep the member down"
 )
 

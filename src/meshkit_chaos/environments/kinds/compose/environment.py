@@ -216,7 +216,7 @@ class ComposeEnvironment:
     async def pull(self, call: LeverCall) -> None:
         """Run an action, such as kill or pause, on a member by dispatching it to the responsible component."""
         if isinstance(call, Shape | Unshape):  # the sender may also be the unlisted services
-            await (self._links.shape([call]) if isinstance(call, Shape) else self._links.unshape(call))
+            await (self.shape_together([call]) if isinstance(call, Shape) else self._links.unshape(call))
             return
         spec = self._spec(call.member)
         if isinstance(call, Kill | Stop | Leave):
@@ -238,6 +238,8 @@ class ComposeEnvironment:
                 await self._change_condition(call, spec)
 
     async def shape_together(self, calls: Sequence[Shape]) -> None:
+        for name in {name for call in calls if call.policy.port for name in call.policy.port_of}:
+            self._incidents.note(name, "kept its blocked port open to probes and workloads, which run outside the project")
         await self._links.shape(calls)
 
     async def _stop(self, call: Kill | Stop | Pause) -> None:

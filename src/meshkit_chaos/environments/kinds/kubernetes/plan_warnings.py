@@ -91,6 +91,8 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         yield f"{step.fault} replaces the pod{when}, which empties its volumes {', '.join(volumes)}"
     if "drain-node" in actions:
         yield f"the pods that {step.fault} moves to other nodes stay there afterwards"
+    if step.fault == "port-blocked":
+        yield "a blocked port stays open to probes, workloads and pods that the environment file does not list"
     if step.parameters.get("links") == "everyone":
         yield "`links: everyone` covers only members and dependencies; list any proxy between them under `dependencies`"
     if mesh.helper_image and step.fault in {"kill", "stop", "restart"} and pod.restarts and not vary_resources(pod):
