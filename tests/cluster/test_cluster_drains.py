@@ -30,7 +30,11 @@ def test_a_drain_moves_only_the_members(namespace, fault, target, nodes):
     system = EchoSystem(
         namespace, workload(affinity=preferring("n1")), workload(name="other", replicas=1, nodeName="n1"), budget(1)
     )
-    system.describe({"fault": fault, "target": target, "hold": "4s"}, scenario={"blast_radius": {"members": 2}})
+    system.describe(
+        {"fault": fault, "target": target, "hold": "4s"},
+        scenario={"blast_radius": {"members": 2}},
+        dependencies=[{"name": "store", "statefulset": "other"}],
+    )
     other = namespace.container_cgroup("other-0").pids()
     for node in nodes[1:]:
         namespace.kubectl("cordon", node)
@@ -42,6 +46,7 @@ def test_a_drain_moves_only_the_members(namespace, fault, target, nodes):
     assert run.wait() == 0, system.output
     assert {namespace.get("pod", name)["spec"]["nodeName"] for name in ("echo-0", "echo-1")}.isdisjoint(nodes)
     assert "instead of n1" in system.output
+    assert "dependency store: it stayed" in system.output
     assert (cordoned(namespace), namespace.container_cgroup("other-0").pids()) == (nodes[1:], other)
     system.assert_nothing_left()
 

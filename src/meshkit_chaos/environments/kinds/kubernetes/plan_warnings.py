@@ -54,11 +54,14 @@ async def find_pod_warnings(
             )
     for plan in plans:
         for step in fault_steps(plan.scenario.steps):
-            for pod in possible_targets(step, plan, pods).values():
+            members = {name: pod for name, pod in pods.items() if name in plan.capabilities.members}
+            for pod in (members if CATALOGUE[step.fault].drains else possible_targets(step, plan, pods)).values():
                 warnings += (f"{plan.scenario.id}: {line}" for line in _warn_about_step(step, pod, mesh))
     actions = {one for plan in plans for step in fault_steps(plan.scenario.steps) for one in CATALOGUE[step.fault].pulls}
     if actions & {"stop", "drain-node"}:
         warnings += await _warn_about_budgets(api, mesh, pods)
+    if "drain-node" in actions and (spared := ", ".join(one.name for one in plans[0].environment.dependencies)):
+        warnings.append(f"a drain does not evict dependencies: to test the loss of {spared} too, list them under `members`")
     if "shape" in actions and (shared := [name for name in pods if mesh.slot_of(name) != name]):
         warnings.append(
             f"a network fault affects all members in a pod, such as {mesh.slot_of(shared[0])} and {shared[0]}, but not the "

@@ -77,6 +77,13 @@ class NodeDrains:
             added = (_Drain(layer=layer, member=member, nodes=nodes) for member in members)
             await self._write_record(_DrainRecord(drains=(*record.drains, *added), cordoned=record.cordoned | new))
             await gather_all(api.patch(NODES.path(name=node), {"spec": {"unschedulable": True}}) for node in new)
+        evicted = {pod.uid for pod in pods.values()}
+        for name, pod in self._scope.pods.last.items():
+            if pod.node in nodes and pod.uid not in evicted:
+                message = (
+                    f"it stayed on the drained node {pod.node}, because only members are evicted; a real drain would evict it"
+                )
+                self._scope.incidents.note(f"dependency {name}", message)
         await gather_all(self._remove_pod(member, pod, extent) for member, pod in pods.items())
 
     async def _remove_pod(self, member: str, pod: MemberPod, extent: DrainScope) -> None:
