@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.faults import CATALOGUE, lever_name
 from meshkit_chaos.judge.injection_windows import find_injections
 from meshkit_chaos.judge.runner_stalls import covered_time
 from meshkit_chaos.run_journal import events as ev
@@ -77,10 +77,12 @@ def _unreported_exit_periods(record: Record) -> Iterator[tuple[int, int]]:
     """Yield the periods in which a fault may have taken a member down before its environment reported that."""
     if record.started is None or record.started.plan.environment.kind not in KINDS:
         return
-    if kind_of(record.started.plan.environment).reports_exits_late:
-        for window in find_injections(record):
-            if window.fault in {"kill", "stop", "drain-node", "zone-outage"}:
-                yield window.intended, window.revert_intended or record.entries[-1].t
+    late = kind_of(record.started.plan.environment).reports_exits_late
+    # A supervisor can replace a single process before its exit is confirmed.
+    supervised = {intent.node for _, intent in record.of(ev.FaultIntended) if "hit-process" in map(lever_name, intent.calls)}
+    for window in find_injections(record):
+        if window.fault in {"kill", "stop", "drain-node", "zone-outage"} and (late or window.node in supervised):
+            yield window.intended, window.revert_intended or record.entries[-1].t
 
 
 def _merge_spans(spans: Iterable[PhaseSpan]) -> tuple[PhaseSpan, ...]:

@@ -16,7 +16,7 @@ from typing import Final, Protocol
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.protocol import Environment, PlacesMembers, PreparesFaults, PullsTogether, ShapesTogether
 from meshkit_chaos.errors import ChaosError, EnvironmentProblem
-from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, ProcessHit, Shape, Start
+from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, ProcessHit, Shape, Start, lever_name
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_call
@@ -202,12 +202,23 @@ class FaultExecutor:
                 await self._environment.shape_together(shapes)
                 return
             starts = tuple(itertools.takewhile(lambda call: isinstance(call, Start), reversed(calls)))[::-1]
-            for call in calls[: len(calls) - len(starts)]:
+            others = calls[: len(calls) - len(starts)]
+            # In turn, the first target could recover or hand over its work before the last one is hit.
+            slow = {"kill", "stop", "pause"} if isinstance(self._environment, ShapesTogether) else set()
+            at_once = {*map(lever_name, others)} <= {"hit-process", *slow} and len({one.member for one in others}) == len(
+                others
+            ) > 1
+            if at_once:
+                await self._pull_at_once(others, until=until)
+            for call in () if at_once else others:
                 await self._pull_lever(call, until=until)
-            # A start waits for readiness, which may need the other members.
-            for result in await asyncio.gather(*(self._pull_lever(one, until=until) for one in starts), return_exceptions=True):
-                if result is not None:
-                    raise result
+            await self._pull_at_once(starts, until=until)  # a start waits for readiness, which may need the other members
+
+    async def _pull_at_once(self, calls: tuple[LeverCall, ...], *, until: int) -> None:
+        """Run actions concurrently, and raise a failure only when all have ended."""
+        for result in await asyncio.gather(*(self._pull_lever(one, until=until) for one in calls), return_exceptions=True):
+            if result is not None:
+                raise result
 
     async def _pull_lever(self, call: LeverCall, *, until: int) -> None:
         """Run one action (lever call) on a member. It must finish by the monotonic time ``until``."""

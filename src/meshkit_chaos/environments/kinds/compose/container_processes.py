@@ -35,6 +35,14 @@ class ContainerProcessTable:
         self._member, self._containers, self._helpers, self._lifecycle = member, containers, helpers, lifecycle
         self._helper = ""
         self._turn = asyncio.Lock()
+        self._ended: set[str] = set()
+        """The killed processes. Their helper may be dying with the container, so a check would delay the hold."""
+        self._seen_by: dict[str, str] = {}
+        """The helper that listed each process."""
+
+    async def wait_until_idle(self) -> None:
+        async with self._turn:
+            pass
 
     async def running(self) -> list[ListedProcess]:
         """Return the container's processes, with their command lines from the Engine, which knows only the host's pids."""
@@ -46,12 +54,18 @@ class ContainerProcessTable:
         return [_with_command_line(one, lines.get(_without_separators(one.command_line), "")) for one in found]
 
     async def still_alive(self, targets: Iterable[MarkedProcess]) -> list[MarkedProcess]:
-        wanted = {process.identity for process in targets}
+        wanted = {process.identity for process in targets} - self._ended
+        if wanted and (container := await self._containers.find(self._member)) is not None:
+            helper = self._helpers.name_for(container)
+            wanted = {one for one in wanted if self._seen_by.get(one, helper) == helper}
         return [one.process for one in await self._list() if one.process.identity in wanted] if wanted else []
 
     async def send(self, targets: Iterable[MarkedProcess], signum: signal.Signals) -> None:
+        targets = tuple(targets)
         if commands := [f"send {signum.name.removeprefix('SIG')} {one.pid} {one.started}" for one in targets]:
             await self._run(" && ".join(commands))
+        if signum == signal.SIGKILL:
+            self._ended.update(one.identity for one in targets)
 
     async def end_member(self) -> None:
         """Stop the container as ``docker stop`` would, because its other processes were no target."""
@@ -77,6 +91,7 @@ class ContainerProcessTable:
             )
             for entry in _ENTRY.finditer(await self._run("show"))
         ]
+        self._seen_by |= {one.process.identity: self._helper for one in found if self._helper}
         family = [one for one in found if one.process.pid == 1]
         for parent in family:  # the list grows during iteration
             family += [one for one in found if one.parent == parent.process.pid]

@@ -316,7 +316,12 @@ class ComposeEnvironment:
                 await self._limits.impose(spec.name, call.layer, limit)
             case Lift() if call.condition in RESOURCES:
                 await self._limits.lift(spec.name, call.layer, call.condition)
-            case Impose(condition=NamedLever() | ProcessHit()) | Lift(condition="named-lever"):
+            case Impose(condition=ProcessHit()):
+                await self._processes[spec.name].running()
+                for table in self._processes.values():  # the other targets may still be starting their helpers
+                    await table.wait_until_idle()
+                await self._actions.change(call, spec)
+            case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
                 await self._actions.change(call, spec)
             case Lift(condition="hit-process"):
                 await self._actions.change(call, spec)

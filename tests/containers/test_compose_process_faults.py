@@ -1,0 +1,25 @@
+"""Faults on a single process whose exit also ends its container."""
+
+from __future__ import annotations
+
+import pytest
+from small_compose_project import MESH, STAGING, mesh_of, running_project, write_scenario
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly, pytest.mark.usefixtures("engine")]
+SERVICE = "{image: local/busybox, restart: always, command: [busybox, sh, -c, 'sleep 3; httpd -f -p 8080 -h /etc; exit 1']}"
+ANY = '  served: {probe: {http: {url: "http://${member.host}:8080/hostname"}, every: 250ms, timeout: 1s, need: any}}'
+
+
+@pytest.mark.parametrize("fault", ["kill", "stop"])
+@pytest.mark.parametrize(
+    ("mesh", "targets", "objective"),
+    [(STAGING, "a", "{stay: answers, during: hold, allowed: 10%}"), (MESH, "a, b", "{always: served}")],
+    ids=["one", "both"],
+)
+def test_the_outage_is_in_the_hold_and_hits_all_targets_at_once(corner, fault, mesh, targets, objective):
+    """Docker restarts the container, which serves again after three seconds."""
+    with running_project(corner.folder, mesh_of("[a, b]", mesh), f"services: {{a: {SERVICE}, b: {SERVICE}}}"):
+        step = f"{{fault: {fault}, target: {{names: [{targets}]}}, with: {{arguments: 'httpd -f'}}, hold: 5s}}"
+        write_scenario(corner.folder, step, objective, more=ANY)
+        run = corner.run("trial")
+        assert run.ended(within=180) == 1, run.said()
