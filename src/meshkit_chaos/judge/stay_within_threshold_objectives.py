@@ -131,7 +131,8 @@ def judge_stay(record: Record, objective: Objective, indicator: Indicator) -> Fi
         f"it is not known whether {indicator.name} stayed good during {objective.during}: that depends on exactly when an "
         "injection or revert took effect, which the runner could not measure precisely enough"
     )
-    return structs.replace(alternative, verdict="inconclusive", sentence=sentence, hint="run it again on a less busy machine")
+    hint = "run it again on a less busy machine, or use `always` to cover the injection too"
+    return structs.replace(alternative, verdict="inconclusive", sentence=sentence, hint=hint)
 
 
 def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Share) -> bool:
