@@ -83,6 +83,8 @@ def _unreported_exit_periods(record: Record) -> Iterator[tuple[int, int]]:
     for window in find_injections(record):
         if window.fault in {"kill", "stop", "drain-node", "zone-outage"} and (late or window.node in supervised):
             yield window.intended, window.revert_intended or record.entries[-1].t
+        elif window.fault == "memory-pressure" and window.injected:  # an OOM kill can delay the check of the limit
+            yield window.injected, window.revert_intended or record.entries[-1].t
 
 
 def _merge_spans(spans: Iterable[PhaseSpan]) -> tuple[PhaseSpan, ...]:

@@ -204,7 +204,11 @@ class FaultExecutor:
             starts = tuple(itertools.takewhile(lambda call: isinstance(call, Start), reversed(calls)))[::-1]
             others = calls[: len(calls) - len(starts)]
             # In turn, the first target could recover or hand over its work before the last one is hit.
-            slow = {"kill", "stop", "pause"} if isinstance(self._environment, ShapesTogether) else set()
+            slow = (
+                {"kill", "stop", "pause", "limit-cpu", "limit-memory"}
+                if isinstance(self._environment, ShapesTogether)
+                else set()
+            )
             at_once = {*map(lever_name, others)} <= {"hit-process", *slow} and len({one.member for one in others}) == len(
                 others
             ) > 1

@@ -34,11 +34,14 @@ class SharedPlace:
 
     def describe(self, running: Sequence[Container]) -> str:
         place = self.source if self.source.startswith("/") else f"the volume {self.source}"
-        if not self.why_not_copied:
-            return f"each run uses its own copy of {place}, which starts with the data that is there now"
         users = ", ".join(
             one.name for one in running if any(_overlaps(self.source, mount) for mount in one.facts["Mounts"] or ())
         )
+        if not self.why_not_copied:
+            advice = f"; it is in use by {users}, so stop your stack if the copy is inconsistent and a member does not start"
+            return (
+                f"each run uses its own copy of {place}, which starts with the data that is there now{advice if users else ''}"
+            )
         return (
             f"{', '.join(self.services)} may write to {place}{f', which is in use by {users}' if users else ''}. "
             f"It is not copied, because {self.why_not_copied}, so changes remain after the run and later scenarios see them"
