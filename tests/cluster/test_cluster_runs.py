@@ -102,8 +102,9 @@ def test_a_container_that_stays_unready_is_not_clean(namespace, broken):
 
 
 @nightly
-@pytest.mark.parametrize("objective", ["converge", "recover"])
-@pytest.mark.parametrize(("delay", "code"), [("0", 0), ("40", 1)])
+@pytest.mark.parametrize(
+    ("objective", "delay", "code"), [("converge", "0", 0), ("converge", "40", 1), ("recover", "0", 0), ("recover", "17", 1)]
+)
 def test_a_deployments_new_pod_counts_while_the_old_one_lingers(namespace, objective, delay, code):
     """The old pod stops serving at once, but takes 20 seconds to exit."""
     member = container(env=[{"name": "START_DELAY", "value": delay}])

@@ -319,7 +319,9 @@ class KubernetesEnvironment:
         async with fail_after(
             self.scope.ready_within, f"member {member} did not start", partial(self.scope.explain_not_ready, member)
         ):
-            await self.scope.pods.until(member, partial(self._starts.check_started, member))
+            await self.scope.pods.until(
+                member, partial(self._starts.check_started, member, seen_running=self.scope.pods.seen_running)
+            )
             await self.scope.pods.until(member, lambda pod: pod is not None and pod.running)
         await restore_resources(self.scope, member)
 

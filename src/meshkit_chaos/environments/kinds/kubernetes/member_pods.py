@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, WORKLOADS, KubeObject, dig, name_of
 from meshkit_chaos.errors import EnvironmentProblem
@@ -170,6 +171,8 @@ class WorkloadPods:
     def __init__(self, api: KubeApi, mesh: KubernetesSettings, *, folder: Path | None) -> None:
         self.last: dict[str, MemberPod] = {}
         self.members = tuple(member for group in mesh.groups for member in group.members)
+        self.seen_running: dict[str, int] = {}
+        """When each pod was first seen running, by uid. A Deployment's new pod can run long before it becomes a member."""
         self.grown: set[str] = set()
         """The workloads that were seen with more pods than members."""
         self._api, self._mesh = api, mesh
@@ -231,6 +234,8 @@ class WorkloadPods:
         else:
             names = assign_slots(slots, self._slots, pods)
             self._save_slots({slot: name for slot, name in self._slots.items() if slot not in slots} | names)
+        for pod in (pod for pod in pods.values() if dig(pod.raw, "status.phase") == "Running"):
+            self.seen_running.setdefault(pod.uid, SystemClock().monotonic_ns())
         if sum(pod.has_network for pod in pods.values()) > len(slots):
             self.grown.add(group.label)
         found = {member: pod for member, pod in self.last.items() if not any(member in one.members for one in groups)}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Final
 
@@ -37,15 +38,15 @@ class PodStartTimes:
         self.earliest.pop(member, None)
         self.latest.pop(member, None)
 
-    def check_started(self, member: str, pod: MemberPod | None) -> bool:
+    def check_started(self, member: str, pod: MemberPod | None, *, seen_running: Mapping[str, int] | None = None) -> bool:
         """Return whether the pod shows that the member has started, and record the start time if so.
 
-        In a pod that was not replaced, only the member's own container counts.
+        In a pod that was not replaced, only the member's own container counts. ``seen_running`` bounds a new pod's start.
         """
         if pod is None:
             return False
         containers = [pod.status] if pod.running else []
-        if self._stopped_pod_uids.get(member, pod.uid) != pod.uid:
+        if replaced := self._stopped_pod_uids.get(member, pod.uid) != pod.uid:
             containers = [*dig(pod.raw, "status.initContainerStatuses", ()), *dig(pod.raw, "status.containerStatuses", ())]
         states = [entry.get("state", {}) for entry in containers]
         started = [state[name] for state in states for name in ("running", "terminated") if name in state]
@@ -57,4 +58,6 @@ class PodStartTimes:
             by_node = round(min(stamps)) * _SECOND - self._clock.wall_ns() + now
             # `startedAt` is rounded down to seconds. If it lies in the future, the node's clock is ahead.
             self.earliest[member] = max(by_node if by_node <= now else now - _MAX_REPORT_DELAY_NS, self._stopping_since[member])
+            if replaced and self.earliest[member] <= (seen := (seen_running or {}).get(pod.uid, now)):
+                self.latest[member] = seen
         return True
