@@ -44,6 +44,8 @@ class PodIncidents:
     def take(self) -> list[ProblemNoted]:
         """Return the incidents since the last call."""
         for member, pod in self._pods.last.items():
+            if member in self._nodes:  # the verification may have been the first to see an exit
+                self._check_pod(pod, gone=False)
             if (earlier := self._nodes.pop(member, "")) and pod.node not in {"", earlier}:
                 self.note(f"pod {pod.name}", f"it now runs on the node {pod.node} instead of {earlier}")
         notes, self._notes = self._notes, {}

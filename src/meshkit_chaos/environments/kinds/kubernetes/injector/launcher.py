@@ -130,10 +130,15 @@ class HelperLauncher:
             raise EnvironmentProblem(session.problem) from None
 
     async def add(self, pod: MemberPod, container: KubeObject) -> HelperSession:
-        """Add an ephemeral container to a pod, and wait until it runs."""
+        """Add an ephemeral container to a pod, and wait until it responds."""
         name = await _add_container(self._scope.api, pod, container)
         await self._require_running(self._scope.namespace, pod.name, name)
-        return self.attach(self._scope.namespace, pod.name, name)
+        session = HelperSession(self._scope, namespace=self._scope.namespace, pod=pod.name, container=name)
+        try:
+            await session.request(":")  # a slow start is no stall, so `require_responsive` must not see it
+        finally:
+            self._sessions[pod.name, name] = session
+        return session
 
     async def create_pod(self, namespace: str, manifest: KubeObject) -> str:
         """Create a helper pod, wait until it runs, and return its name."""
