@@ -23,3 +23,16 @@ def test_the_outage_is_in_the_hold_and_hits_all_targets_at_once(corner, fault, m
         write_scenario(corner.folder, step, objective, more=ANY)
         run = corner.run("trial")
         assert run.ended(within=180) == 1, run.said()
+
+
+def test_a_used_up_restart_policy_is_dirty(engine, corner):
+    """The next real crash would leave the member down. The advice works."""
+    with running_project(
+        corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {SERVICE.replace('always', 'on-failure:2')}}}"
+    ):
+        step = "{fault: kill, target: {names: [a]}, with: {arguments: 'httpd -f'}, hold: 5s}"
+        write_scenario(corner.folder, step, "{converge: answers, within: 15s, settle: 1s}")
+        assert "`on-failure` retries" in corner.command("plan")[2]
+        assert [corner.command("run", within=120)[0] for _ in range(2)] == [0, 3]
+        engine.docker("restart", "-t0", "staging-a-1")
+        assert corner.command("recover", "--wait=1m", within=120)[0] == 0

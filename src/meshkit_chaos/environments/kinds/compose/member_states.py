@@ -65,6 +65,8 @@ def describe_settings(
         f"the list of networks of {name}": ", ".join(sorted(container.networks)) or "empty",
         **{f"{key} of {name}": str(config.get(key) or "unset") for key in _UPDATABLE_SETTINGS},
     }
+    if policy["MaximumRetryCount"] > container.facts["RestartCount"]:
+        settings[f"the `on-failure` policy of {name}"] = "able to restart it"
     for network, addresses in addresses_by_network(container).items():
         automatic = {container.id[:12], container.facts["Config"]["Hostname"]}
         aliases = {container.name, *(container.networks[network].get("Aliases") or ())} - automatic
@@ -110,6 +112,13 @@ def describe_restart_risks(
 
     exits = any(node.step.may_exit for plan in plans for node in plan.nodes if isinstance(node, InjectNode))
     exits = exits or any(uses_action(plan, "limit-memory") or uses_action(plan, "hit-process") for plan in plans)
+    if limited := [
+        name for name, one in containers.items() if one.up and one.facts["HostConfig"]["RestartPolicy"]["MaximumRetryCount"]
+    ]:
+        yield (
+            f"a crash of {' or '.join(limited)} during the run uses up one of its `on-failure` retries, so Docker may not "
+            "restart it later; `docker restart` resets the count"
+        )
     if not exits and not any(uses_action(plan, "start") for plan in plans):
         return
     stops = exits or any(uses_action(plan, "kill") or uses_action(plan, "stop") for plan in plans)
