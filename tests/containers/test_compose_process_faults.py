@@ -36,3 +36,13 @@ def test_a_used_up_restart_policy_is_dirty(engine, corner):
         assert [corner.command("run", within=120)[0] for _ in range(2)] == [0, 3]
         engine.docker("restart", "-t0", "staging-a-1")
         assert corner.command("recover", "--wait=1m", within=120)[0] == 0
+
+
+def test_the_reverts_own_stop_is_no_outside_change(corner):
+    """Nothing restarts the process, so the revert restarts its container. The outage is the system's failure."""
+    service = SERVICE.replace("restart: always", "stop_grace_period: 1s").replace("exit 1", "sleep 9999; exit")
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {service}}}"):
+        step = "{fault: kill, target: {names: [a]}, with: {arguments: 'httpd -f'}, hold: 5s}"
+        write_scenario(corner.folder, step, "{converge: answers, within: 2s, settle: 1s}")
+        run = corner.run("trial")
+        assert (run.ended(within=180), "Docker API" in run.said()) == (1, False), run.said()

@@ -324,7 +324,8 @@ class ComposeEnvironment:
             case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
                 await self._actions.change(call, spec)
             case Lift(condition="hit-process"):
-                await self._actions.change(call, spec)
+                with self._incidents.acting_on(spec.name):  # the member is stopped if nothing has restarted its process
+                    await self._actions.change(call, spec)
                 self._actions.forget(call)  # another measurement would need the helper container again
                 if self._plan is None:
                     await self._processes[spec.name].remove_helper()
