@@ -23,8 +23,9 @@ def test_a_probe_through_a_service_sees_what_its_clients_see(namespace, stopped,
 
 
 @nightly
-def test_a_workload_through_a_service_finds_lost_writes(namespace):
-    """Redis without persistence loses its set in a crash."""
+@pytest.mark.parametrize("limited", [False, True])
+def test_a_workload_through_a_service_finds_lost_writes(namespace, limited):
+    """Redis without persistence loses its set in a crash. Under a limit, the revert's new pod may be the cause."""
     redis = container(
         image="localhost/redis:1", command=["redis-server", "--port", "8000", "--protected-mode", "no", "--save", ""]
     )
@@ -40,8 +41,12 @@ def test_a_workload_through_a_service_finds_lost_writes(namespace):
     numbers = {"model": "set", "clients": 1, "every": "200ms", "operations": operations}
     file = {"indicators": {"up": {"probe": ping | {"every": "500ms", "timeout": "1s"}}}, "workloads": {"numbers": numbers}}
     system = EchoSystem(namespace, workload(redis, replicas=1), service())
-    system.describe(step("restart"), scenario={"objectives": [{"consistent": "numbers"}]}, file=file, ready=ping)
-    assert system.run("run", "--allow-writes") == 1, system.output
+    both = {"parallel": [[step("cpu-pressure", "15s", share="5%")], [{"wait": "5s"}, step("restart")]]}
+    system.describe(
+        both if limited else step("restart"), scenario={"objectives": [{"consistent": "numbers"}]}, file=file, ready=ping
+    )
+    assert system.run("run", "--allow-writes") == 1 + limited, system.output
+    assert ("failure of the system: pod echo-0: meshkit-chaos replaced it and emptied" in system.output) == limited
     assert "lost" in system.output
     system.assert_nothing_left()
 

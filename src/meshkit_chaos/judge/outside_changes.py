@@ -1,4 +1,4 @@
-"""Finds the changes that someone else made during a run, such as a deployment. Later outages are not blamed on the system."""
+"""Finds the changes during a run that were no fault, such as a deployment. Later outages are not blamed on the system."""
 
 from __future__ import annotations
 
@@ -22,4 +22,13 @@ def find_outside_changes(record: Record) -> tuple[ExcusedPeriod, ...]:
         ExcusedPeriod(start=one.outside_at - NOTED_WITHIN_NS, end=record.entries[-1].t, reason=f"{one.where}: {one.message}")
         for _, one in record.of(ev.ProblemNoted)
         if one.outside_at is not UNSET
+    )
+
+
+def find_erasures(record: Record) -> tuple[ExcusedPeriod, ...]:
+    """Return a period from each revert that had to erase a member's data to the end of the run."""
+    return tuple(
+        ExcusedPeriod(start=one.erased_at, end=record.entries[-1].t, reason=f"{one.where}: {one.message}")
+        for _, one in record.of(ev.ProblemNoted)
+        if one.erased_at is not UNSET
     )

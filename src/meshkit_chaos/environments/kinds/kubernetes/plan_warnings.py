@@ -9,7 +9,14 @@ from meshkit_chaos.environments.configured_requests import host_of, network_chec
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import parse_quantity
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import vary_resources
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import BUDGETS, PODS, SERVICES, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+    BUDGETS,
+    PODS,
+    SERVICES,
+    WORKLOADS,
+    dig,
+    name_of,
+)
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, format_label_selector
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import LIMITED_RESOURCE, list_if_allowed, possible_targets
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
@@ -60,6 +67,8 @@ async def find_pod_warnings(
     actions = {one for plan in plans for step in fault_steps(plan.scenario.steps) for one in CATALOGUE[step.fault].pulls}
     if actions & {"stop", "drain-node"}:
         warnings += await _warn_about_budgets(api, mesh, pods)
+    if any(step.fault == "rolling-restart" for plan in plans for step in fault_steps(plan.scenario.steps)):
+        warnings += await _warn_about_rollouts(api, mesh)
     if "drain-node" in actions and (spared := ", ".join(one.name for one in plans[0].environment.dependencies)):
         warnings.append(f"a drain does not evict dependencies: to test the loss of {spared} too, list them under `members`")
     if "shape" in actions and (shared := [name for name in pods if mesh.slot_of(name) != name]):
@@ -100,6 +109,24 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         yield "`links: everyone` covers only members and dependencies; list any proxy between them under `dependencies`"
     if mesh.helper_image and step.fault in {"kill", "stop", "restart"} and pod.restarts and not vary_resources(pod):
         yield f"{container} has restarted before, so the kubelet's back-off may prolong the fault: give it a memory request"
+
+
+async def _warn_about_rollouts(api: KubeApi, mesh: KubernetesSettings) -> list[str]:
+    warnings = []
+    for group in (group for group in mesh.groups if group.kind == "deployment"):
+        strategy = dig(await api.find(WORKLOADS[group.kind].path(mesh.namespace, group.workload)), "spec.strategy")
+        allowed = str(dig(strategy, "rollingUpdate.maxUnavailable", "100%"))  # the strategy Recreate has none
+        count = len(group.members) * int(allowed[:-1]) // 100 if allowed.endswith("%") else int(allowed)
+        if (count, len(group.members)) == (0, 1):
+            warnings.append(
+                f"rolling-restart deletes the only pod of {group.label}, but a real rollout starts the new pod first"
+            )
+        elif count > 1:
+            warnings.append(
+                f"rolling-restart replaces one pod at a time, but a real rollout of {group.label} takes {count} down at once; "
+                f"test that with `stop` and `count: {count}`"
+            )
+    return warnings
 
 
 async def _warn_about_budgets(api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod]) -> list[str]:

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 from typing import Final
 
-from msgspec import UNSET, UnsetType
+from msgspec import UNSET
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
@@ -23,7 +23,7 @@ class PodIncidents:
 
     def __init__(self, api: KubeApi, namespace: str, pods: WorkloadPods) -> None:
         self._api, self._namespace, self._pods = api, namespace, pods
-        self._notes: dict[tuple[str, str], int | UnsetType] = {}
+        self._notes: dict[tuple[str, str], ProblemNoted] = {}
         self._explained: set[str] = set()
         """The ids of containers and pods whose end needs no report, or has had one."""
         self._own_exits: set[str] = set()
@@ -31,8 +31,12 @@ class PodIncidents:
         self._nodes: dict[str, str] = {}
         self._places: dict[str, MemberPod] = {}
 
-    def note(self, where: str, message: str, *, outside: bool = False) -> None:
-        self._notes.setdefault((where, message), SystemClock().monotonic_ns() if outside else UNSET)
+    def note(self, where: str, message: str, *, outside: bool = False, erases: bool = False) -> None:
+        now = SystemClock().monotonic_ns()
+        event = ProblemNoted(
+            where=where, message=message, outside_at=now if outside else UNSET, erased_at=now if erases else UNSET
+        )
+        self._notes.setdefault((where, message), event)
 
     def expect_exit(self, pod: MemberPod) -> None:
         """Record that a fault ends a member's container on purpose."""
@@ -49,7 +53,7 @@ class PodIncidents:
             if (earlier := self._nodes.pop(member, "")) and pod.node not in {"", earlier}:
                 self.note(f"pod {pod.name}", f"it now runs on the node {pod.node} instead of {earlier}")
         notes, self._notes = self._notes, {}
-        return [ProblemNoted(where=where, message=message, outside_at=at) for (where, message), at in notes.items()]
+        return list(notes.values())
 
     async def watch(self) -> None:
         """Collect incidents until this call is cancelled."""

@@ -84,7 +84,8 @@ class ActionContext:
             self.starts.record_stopping(member, pod)
         self.incidents.expect_deletion(pod)
         await self.api.delete(pod.path, uid=pod.uid)
-        self.incidents.note(f"pod {pod.name}", f"meshkit-chaos replaced it, because {reason}")
+        emptied = f" and emptied its volumes {', '.join(pod.temporary_volumes)}" if pod.temporary_volumes else ""
+        self.incidents.note(f"pod {pod.name}", f"meshkit-chaos replaced it{emptied}, because {reason}", erases=bool(emptied))
         async with fail_after(self.stop_within, f"pod {pod.name} was not deleted"):
             await self.api.wait_for_object(PODS.path(self.namespace), pod.name, lambda now: dig(now, "metadata.uid") != pod.uid)
 
