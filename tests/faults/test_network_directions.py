@@ -6,12 +6,12 @@ import pytest
 
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState
 
-PARAMETERS = {"partition": {}, "packet-loss": {"loss": "10%"}, "bandwidth": {"rate": "1mbit"}, "udp-blocked": {}}
+PARAMETERS = {"partition": {"sides": "each"}, "packet-loss": {"loss": "10%"}, "bandwidth": {"rate": "1mbit"}, "udp-blocked": {}}
 
 
 @pytest.mark.parametrize("kind", PARAMETERS)
 @pytest.mark.parametrize("way", ["in", "out", "both"])
-@pytest.mark.parametrize("targets", [("a",), ("a", "b")], ids="+".join)
+@pytest.mark.parametrize("targets", [("a",), ("a", "b"), ("a", "b", "c")], ids="+".join)
 def test_the_injected_rules_are_the_required_evidence(kind, way, targets):
     """With ``way: in``, a single target gets no rules of its own."""
     fault = CATALOGUE[kind]

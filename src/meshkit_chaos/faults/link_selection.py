@@ -47,7 +47,7 @@ def _select_peers(aim: Aim) -> tuple[str, ...]:
     """
     if "peers" in aim.parameters:
         peers = aim.named("peers")
-        if not set(peers) - set(aim.targets):
+        if not _has_link(aim, peers):
             raise ValueError(f"there is no link to affect, because {aim.text('peers')} is the target itself")
         return peers
     match aim.text("links"):
@@ -59,9 +59,13 @@ def _select_peers(aim: Aim) -> tuple[str, ...]:
             peers = aim.dependencies
         case _:
             peers = aim.everyone
-    if not set(peers) - set(aim.targets):
+    if not _has_link(aim, peers):
         raise ValueError(f"there is no link to affect: the target has no links to {aim.text('links')}")
     return peers
+
+
+def _has_link(aim: Aim, peers: tuple[str, ...]) -> bool:
+    return any(peer != target for peer in peers for target in aim.targets)
 
 
 def _directed_links(aim: Aim, inside: tuple[str, ...], outside: tuple[str, ...]) -> Links:
@@ -108,7 +112,7 @@ def links_across_partition(aim: Aim) -> Links:
     )
     bridges = {*named, *chosen}
     other = tuple(peer for peer in rest if peer not in bridges)
-    if not other:
+    if not other and not (aim.text("sides") == "each" and len(aim.targets) > 1):
         raise ValueError(
             f"no member is left on the other side of the partition (targets: {len(aim.targets)}, bridges: {len(bridges)})"
         )
