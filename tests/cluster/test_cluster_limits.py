@@ -149,3 +149,17 @@ def test_a_limit_from_outside_ends_the_fault(namespace):
         namespace.kubectl("patch", "pod", "echo-0", "--subresource=resize", "--patch", patch)
         assert not system.observe()["echo-0"].conditions
         assert "128Mi" in system.environment.take_incidents()[0].message
+
+
+@nightly
+def test_no_helper_is_added_to_a_pod_that_is_nearly_full(namespace):
+    """The helper's start would get the member OOM-killed."""
+    system = EchoSystem(namespace).describe(step("pause"))
+    eventually(lambda: system.echoes("echo-1", namespace.addresses("echo-0")[0]), what="the member serves")
+    for _ in range(28):
+        fetch(namespace, "/keep/4000000")
+    for fault in ("pause", "kill", "partition"):
+        assert system.describe(step(fault)).run("run") == 2, system.output
+        assert "left under its memory limit" in system.output
+    assert "ephemeralContainers" not in namespace.get("pod", "echo-0")["spec"]
+    system.assert_nothing_left()

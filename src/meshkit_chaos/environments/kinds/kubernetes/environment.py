@@ -23,6 +23,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
+from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import require_memory_for_helpers
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
@@ -159,8 +160,15 @@ class KubernetesEnvironment:
         self._were_ready = {member: pod.ready_containers for member, pod in pods.items()}
         if ClusterNeed.MEMORY in needs:
             await self._launcher.wait_for_idle_helpers()
-        for step in fault_steps(plan.scenario.steps):
-            await self.prepare_fault(step)
+        if mesh.helper_image and mesh.deploy is None:
+            await require_memory_for_helpers(self.scope, plan)
+        try:
+            for step in fault_steps(plan.scenario.steps):
+                await self.prepare_fault(step)
+        finally:
+            for member, now in (await self.scope.pods.fetch_pods()).items():
+                if member in pods and pods[member].running and (not now.running or now.identity != pods[member].identity):
+                    sys.stderr.write(f"warning: {member} exited while the helpers started; check it for an OOM kill\n")
         if ClusterNeed.SERVICE in needs:
             await self._checker.reach.services.start()
 

@@ -175,6 +175,8 @@ def find_cluster_needs(
         found.update(ClusterNeed.PORT_FORWARD for scenario in scenarios if scenario.workloads)
     if mesh.helper_image:
         found = {instead for need in found for instead in _BUILT_IN.get(need, (need,))}
+    if found.intersection(EPHEMERAL_NEEDS) and mesh.deploy is None:
+        found.add(ClusterNeed.METERING)  # to check that the pods have enough memory for the helpers
     if ClusterNeed.PROCESS_HELPER in found and mesh.pause_helper is not None:
         found.add(ClusterNeed.NODE_HELPER)
     return [need for need in ClusterNeed if need in found]
