@@ -45,7 +45,7 @@ def excuse_shortages(record: Record, scenario: Scenario, result: Finding, rejudg
     if result.verdict != "fail":
         return result
     erasures = find_erasures(record)
-    if erasures and any(one.id == result.id and one.form == "consistent" for one in scenario.objectives):
+    if erasures and any(one.id == result.id and one.on_workload for one in scenario.objectives):
         sentence, hint = f"{result.sentence}; {EXCUSED}: {erasures[0].reason}", "use a persistent volume, or no resource limit"
         return structs.replace(result, verdict="inconclusive", sentence=sentence, hint=hint)
     periods, disturbed = find_shortages(record), find_gateway_outages(record) + find_outside_changes(record) + erasures
