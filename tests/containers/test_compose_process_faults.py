@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from small_compose_project import MESH, STAGING, mesh_of, running_project, write_scenario
+from small_compose_project import MESH, STAGING, mesh_of, running_project, write_project, write_scenario
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly, pytest.mark.usefixtures("engine")]
 SERVICE = "{image: local/busybox, restart: always, command: [busybox, sh, -c, 'sleep 3; httpd -f -p 8080 -h /etc; exit 1']}"
@@ -46,3 +46,13 @@ def test_the_reverts_own_stop_is_no_outside_change(corner):
         write_scenario(corner.folder, step, "{converge: answers, within: 2s, settle: 1s}")
         run = corner.run("trial")
         assert (run.ended(within=180), "Docker API" in run.said()) == (1, False), run.said()
+
+
+@pytest.mark.parametrize(("policy", "code"), [("'no'", 2), ("always", 0)])
+def test_a_member_that_only_the_revert_restarts_gives_no_pass(corner, policy, code):
+    """The member crashes at its second start."""
+    service = SERVICE.replace("always", policy).replace("sleep 3;", "echo >>/n; test $$(wc -l </n) != 2 || exit 1;")
+    write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {service}}}")
+    write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 3s}", "{recover: answers, within: 9s, settle: 1s}")
+    run = corner.run("trial")
+    assert (run.ended(within=180), "revert was retried" in run.said()) == (code, code == 2), run.said()

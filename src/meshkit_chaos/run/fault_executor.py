@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
@@ -55,6 +56,7 @@ _ROLE_CHECK_TIMEOUT: Final = Duration(500 * 10**6)
 _READY_CHECK_TIMEOUT: Final = Duration(10**9)
 _EFFECT_TIMEOUT_NS: Final = 10**9
 _EFFECT_POLL_INTERVAL_S: Final = 0.02
+_START_CRASH: Final = r"exited with code \d+ before it was ready"
 _RETRY_INTERVAL_S: Final = 0.2
 _OBSERVE_TIMEOUT_S: Final = 1.0
 _FINAL_OBSERVE_TIMEOUT_S: Final = 3.0
@@ -501,7 +503,7 @@ class FaultExecutor:
         )
         on_start = partial(self._record_start, node) if was_down else None
         timed = () if command.at_once else _without_early_starts(injection, calls, states)
-        began, first_start = self._clock.monotonic_ns(), None
+        began, first_start, crashed = self._clock.monotonic_ns(), None, set[str]()
         with self._active.changing(members):
             while time_left:  # time in which the runner was stalled does not count against the limit
                 until, stalled = self._clock.monotonic_ns() + time_left, self.stalls.total
@@ -510,6 +512,7 @@ class FaultExecutor:
                     tries += 1
                     async with detect_start(self._environment, self._clock, timed, on_slow_start=on_start) as running:
                         problem = await self._try_undo(injection, calls, until=until, last_error=problem)
+                    crashed |= {name for name in members if re.search(rf"(^|\s){re.escape(name)} {_START_CRASH}", problem)}
                     if tries > 1:  # an earlier try may have started the members
                         running.not_before = None
                     if first_start is None and was_down and running.since_after(began):
@@ -523,6 +526,10 @@ class FaultExecutor:
                 ev.RevertFailed(node=node, reason=problem, running=first_start.since if first_start else None), sync=True
             )
             return
+        for name in sorted(crashed - self.may_exit) if isinstance(self._environment, ShapesTogether) else ():
+            self._emit(
+                ev.MemberDied(member=name, detail="it exited after its start, and runs only because the revert was retried")
+            )
         await self._record_replaced_members(identities, one_process="hit-process" in injection.proof.fault.pulls)
         started = first_start or running  # further tries only waited for a slow member, which is part of its recovery
         if isinstance(hit := injection.proof.condition, ProcessHit) and hit.act != "pause" and not was_down:
