@@ -163,3 +163,15 @@ def test_no_helper_is_added_to_a_pod_that_is_nearly_full(namespace):
         assert "left under its memory limit" in system.output
     assert "ephemeralContainers" not in namespace.get("pod", "echo-0")["spec"]
     system.assert_nothing_left()
+
+
+@nightly
+def test_the_outage_from_replacing_a_healthy_pod_is_no_failure(namespace):
+    """The member recovers from its OOM kill during the hold, and needs four seconds for each start."""
+    member = container(volumeMounts=[], workingDir="/data", env=[{"name": "START_DELAY", "value": "4"}])
+    system = EchoSystem(namespace, workload(member, replicas=1, volumes=[]))
+    system.describe(step("memory-pressure", "12s", left="8mb"), scenario={"objectives": [{"recover": "up", "within": "1s"}]})
+    run = system.start("run", "--out", "out")
+    system.wait_for_event("effect.observed")
+    fetch(namespace, "/keep/50000000")
+    assert (run.wait(), "does not count as a failure" in system.output) == (2, True), system.output

@@ -14,7 +14,7 @@ from msgspec import structs
 
 from meshkit_chaos.judge.host_resource_shortages import Shortage, describe_member_overload, find_shortages
 from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.judge.outside_changes import find_erasures, find_outside_changes
+from meshkit_chaos.judge.outside_changes import find_outside_changes, find_replacements
 from meshkit_chaos.judge.runner_stalls import describe_lateness
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
 from meshkit_chaos.run_journal import events as ev
@@ -44,11 +44,12 @@ def excuse_shortages(record: Record, scenario: Scenario, result: Finding, rejudg
     """
     if result.verdict != "fail":
         return result
-    erasures = find_erasures(record)
+    erasures = find_replacements(record, only_erasing=True)
     if erasures and any(one.id == result.id and one.on_workload for one in scenario.objectives):
         sentence, hint = f"{result.sentence}; {EXCUSED}: {erasures[0].reason}", "use a persistent volume, or no resource limit"
         return structs.replace(result, verdict="inconclusive", sentence=sentence, hint=hint)
-    periods, disturbed = find_shortages(record), find_gateway_outages(record) + find_outside_changes(record) + erasures
+    periods = find_shortages(record)
+    disturbed = find_gateway_outages(record) + find_outside_changes(record) + find_replacements(record)
     if not periods and not disturbed:
         return result
     limits = [one.within.ns for one in scenario.objectives if one.within is not None and one.indicator == result.indicator]

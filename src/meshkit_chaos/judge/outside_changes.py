@@ -25,10 +25,10 @@ def find_outside_changes(record: Record) -> tuple[ExcusedPeriod, ...]:
     )
 
 
-def find_erasures(record: Record) -> tuple[ExcusedPeriod, ...]:
-    """Return a period from each revert that had to erase a member's data to the end of the run."""
+def find_replacements(record: Record, *, only_erasing: bool = False) -> tuple[ExcusedPeriod, ...]:
+    """Return a period from each revert that had to replace a member to the end of the run."""
     return tuple(
-        ExcusedPeriod(start=one.erased_at, end=record.entries[-1].t, reason=f"{one.where}: {one.message}")
+        ExcusedPeriod(start=one.replaced_at, end=record.entries[-1].t, reason=f"{one.where}: {one.message}")
         for _, one in record.of(ev.ProblemNoted)
-        if one.erased_at is not UNSET
+        if one.replaced_at is not UNSET and (one.erased or not only_erasing)
     )

@@ -407,14 +407,15 @@ class SecretLeaked(Event, frozen=True, kw_only=True, tag="secret.leaked"):
 
 class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     """The tool, a plug-in or a service had a problem, and the run continued. If something outside the run changed the system,
-    ``outside_at`` is the time at which that was noticed, and the run cannot pass. If a revert erased a member's data,
-    ``erased_at`` is the time of that, and later failures are inconclusive.
+    ``outside_at`` is the time at which that was noticed, and the run cannot pass. If a revert had to replace a working
+    member or erase its data, ``replaced_at`` is the time of that, and later failures are inconclusive.
     """
 
     where: str
     message: str
     outside_at: int | UnsetType = UNSET
-    erased_at: int | UnsetType = UNSET
+    replaced_at: int | UnsetType = UNSET
+    erased: bool | UnsetType = UNSET
 
 
 STALL_CHECK_NS: Final = 100 * 10**6

@@ -31,10 +31,16 @@ class PodIncidents:
         self._nodes: dict[str, str] = {}
         self._places: dict[str, MemberPod] = {}
 
-    def note(self, where: str, message: str, *, outside: bool = False, erases: bool = False) -> None:
-        now = SystemClock().monotonic_ns()
+    def note(self, where: str, message: str, *, outside: bool = False) -> None:
+        at = SystemClock().monotonic_ns() if outside else UNSET
+        self._notes.setdefault((where, message), ProblemNoted(where=where, message=message, outside_at=at))
+
+    def note_replacement(self, pod: MemberPod, reason: str, *, at: int) -> None:
+        """Report that a revert deleted a pod. The system is not to blame if the pod was serving, or if it lost data."""
+        emptied = f" and emptied its volumes {', '.join(pod.temporary_volumes)}" if pod.temporary_volumes else ""
+        where, message = f"pod {pod.name}", f"meshkit-chaos replaced it{emptied}, because {reason}"
         event = ProblemNoted(
-            where=where, message=message, outside_at=now if outside else UNSET, erased_at=now if erases else UNSET
+            where=where, message=message, replaced_at=at if emptied or pod.ready else UNSET, erased=bool(emptied)
         )
         self._notes.setdefault((where, message), event)
 

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
@@ -83,9 +84,9 @@ class ActionContext:
         for member in (member for member, one in self.pods.last.items() if one.uid == pod.uid):
             self.starts.record_stopping(member, pod)
         self.incidents.expect_deletion(pod)
+        began = SystemClock().monotonic_ns()
         await self.api.delete(pod.path, uid=pod.uid)
-        emptied = f" and emptied its volumes {', '.join(pod.temporary_volumes)}" if pod.temporary_volumes else ""
-        self.incidents.note(f"pod {pod.name}", f"meshkit-chaos replaced it{emptied}, because {reason}", erases=bool(emptied))
+        self.incidents.note_replacement(pod, reason, at=began)
         async with fail_after(self.stop_within, f"pod {pod.name} was not deleted"):
             await self.api.wait_for_object(PODS.path(self.namespace), pod.name, lambda now: dig(now, "metadata.uid") != pod.uid)
 
