@@ -11,6 +11,7 @@ from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Final
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.actions.process_table import ListedProcess
 from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
@@ -35,6 +36,8 @@ class ContainerProcessTable:
         self._member, self._containers, self._helpers, self._lifecycle = member, containers, helpers, lifecycle
         self._helper = ""
         self._turn = asyncio.Lock()
+        self.stopped_at: list[int] = []
+        """When a revert stopped the whole container."""
         self._ended: set[str] = set()
         """The killed processes. Their helper may be dying with the container, so a check would delay the hold."""
         self._seen_by: dict[str, str] = {}
@@ -69,6 +72,7 @@ class ContainerProcessTable:
 
     async def end_member(self) -> None:
         """Stop the container as ``docker stop`` would, because its other processes were no target."""
+        self.stopped_at.append(SystemClock().monotonic_ns())
         await self._lifecycle.stop_or_kill(self._member)
 
     async def remove_helper(self) -> None:

@@ -445,6 +445,9 @@ class ComposeEnvironment:
                 f"{', '.join(names)} could still reach both sides; if members talk through a service, use `links: everyone`"
             )
             notes += [ProblemNoted(where=f"partition {partition}", message=message)] if names else []
+        for name, table in self._processes.items():
+            notes += (ProblemNoted(where=name, message="the revert restarted it", replaced_at=at) for at in table.stopped_at)
+            table.stopped_at.clear()
         while self._limits.changed_outside:
             name, limit = self._limits.changed_outside.pop()
             self._incidents.note(name, f"got the limit {limit:.12g} from outside the run, and the revert replaced that limit")
