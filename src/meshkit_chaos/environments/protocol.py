@@ -262,7 +262,7 @@ class MustBeClaimed(Protocol):
 
 @runtime_checkable
 class ReportsIncidents(Protocol):
-    """An environment that notices incidents which do not affect the verdict, such as restarts of other services."""
+    """An environment that notices incidents, such as restarts of other services and changes from outside the run."""
 
     async def watch_incidents(self) -> None:
         """Collect incidents until this call is cancelled."""

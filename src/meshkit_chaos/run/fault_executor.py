@@ -205,20 +205,20 @@ class FaultExecutor:
                 return
             starts = tuple(itertools.takewhile(lambda call: isinstance(call, Start), reversed(calls)))[::-1]
             others = calls[: len(calls) - len(starts)]
-            # In turn, the first target could recover or hand over its work before the last one is hit.
-            slow = (
-                {"kill", "stop", "pause", "limit-cpu", "limit-memory"}
-                if isinstance(self._environment, ShapesTogether)
-                else set()
-            )
-            at_once = {*map(lever_name, others)} <= {"hit-process", *slow} and len({one.member for one in others}) == len(
-                others
-            ) > 1
-            if at_once:
+            if self._must_run_at_once(others):
                 await self._pull_at_once(others, until=until)
-            for call in () if at_once else others:
-                await self._pull_lever(call, until=until)
+            else:
+                for call in others:
+                    await self._pull_lever(call, until=until)
             await self._pull_at_once(starts, until=until)  # a start waits for readiness, which may need the other members
+
+    def _must_run_at_once(self, calls: tuple[LeverCall, ...]) -> bool:
+        """Return whether these actions are so slow that, in turn, the first target could recover before the last is hit."""
+        slow = {"hit-process"}
+        if isinstance(self._environment, ShapesTogether):
+            slow |= {"kill", "stop", "pause", "limit-cpu", "limit-memory"}
+        one_per_member = len({call.member for call in calls}) == len(calls)
+        return len(calls) > 1 and one_per_member and slow.issuperset(map(lever_name, calls))
 
     async def _pull_at_once(self, calls: tuple[LeverCall, ...], *, until: int) -> None:
         """Run actions concurrently, and raise a failure only when all have ended."""
