@@ -9,6 +9,7 @@
     │  ├─ EnvironmentBusy   operator: another run holds the environment                      exit 2
     │  └─ PluginError       operator: an installed plug-in cannot be loaded                  exit 2
     ├─ EnvironmentProblem   target:   a member or its driver misbehaved; the run rolls back  exit 2
+    │  └─ ExitedAtStartUp   target:   a member exited before it was ready                    exit 2
     ├─ EnvironmentDirty     operator: something is still broken; `recover` must run first    exit 3
     ├─ JournalDamaged       operator: a run's record is missing or unreadable                exit 2
     ├─ JournalUnwritable    operator: a record cannot be written (disk full, read-only)      exit 2
@@ -115,6 +116,10 @@ class EnvironmentProblem(ChaosError):
 
     exit_code = 2
     who = "target"
+
+
+class ExitedAtStartUp(EnvironmentProblem):
+    """A member was started, but exited before it was ready."""
 
 
 class EnvironmentDirty(ChaosError):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from small_compose_project import MESH, STAGING, mesh_of, running_project, write_project, write_scenario
+from small_compose_project import MESH, STAGING, mesh_of, running_project, shell_service, write_project, write_scenario
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly, pytest.mark.usefixtures("engine")]
 SERVICE = "{image: local/busybox, restart: always, command: [busybox, sh, -c, 'sleep 3; httpd -f -p 8080 -h /etc; exit 1']}"
@@ -48,7 +48,7 @@ def test_the_reverts_own_stop_is_no_outside_change(corner):
         assert (run.ended(within=180), "Docker API" in run.said()) == (1, False), run.said()
 
 
-@pytest.mark.parametrize(("policy", "code"), [("'no'", 2), ("always", 0)])
+@pytest.mark.parametrize(("policy", "code"), [("'no'", 2), ("always", 0), ("'on-failure:1'", 0)])
 def test_a_member_that_only_the_revert_restarts_gives_no_pass(corner, policy, code):
     """The member crashes at its second start."""
     service = SERVICE.replace("always", policy).replace("sleep 3;", "echo >>/n; test $$(wc -l </n) != 2 || exit 1;")
@@ -56,3 +56,16 @@ def test_a_member_that_only_the_revert_restarts_gives_no_pass(corner, policy, co
     write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 3s}", "{recover: answers, within: 9s, settle: 1s}")
     run = corner.run("trial")
     assert (run.ended(within=180), "revert was retried" in run.said()) == (code, code == 2), run.said()
+
+
+@pytest.mark.nightly
+def test_a_retry_for_one_member_does_not_hide_the_crash_of_another(corner):
+    """After their second start, one member serves for two seconds and exits, and the other is slow to get ready."""
+    second_start = "echo >>/n; test $(wc -l </n) != 2 ||"
+    crashes = shell_service(f"{second_start} {{ sleep 2; exit 1; }}")
+    slow = shell_service("true").replace("httpd", f"{second_start.replace('$', '$$')} sleep 9; httpd")
+    write_project(corner.folder, mesh_of("[a, b]").replace("60s", "6s"), f"services: {{a: {crashes}, b: {slow}}}")
+    step = "{fault: kill, target: {names: [a, b]}, hold: 2s}"
+    write_scenario(corner.folder, step, "{recover: answers, within: 20s, settle: 1s}")
+    run = corner.run("trial")
+    assert (run.ended(within=180), "revert was retried" in run.said()) == (2, True), run.said()

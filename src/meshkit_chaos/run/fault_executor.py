@@ -8,15 +8,21 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, Protocol
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.protocol import Environment, PlacesMembers, PreparesFaults, PullsTogether, ShapesTogether
-from meshkit_chaos.errors import ChaosError, EnvironmentProblem
+from meshkit_chaos.environments.protocol import (
+    Environment,
+    PlacesMembers,
+    PreparesFaults,
+    PullsTogether,
+    ShapesTogether,
+    StartsWithoutWaiting,
+)
+from meshkit_chaos.errors import ChaosError, EnvironmentProblem, ExitedAtStartUp
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, ProcessHit, Shape, Start, lever_name
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
@@ -56,7 +62,6 @@ _ROLE_CHECK_TIMEOUT: Final = Duration(500 * 10**6)
 _READY_CHECK_TIMEOUT: Final = Duration(10**9)
 _EFFECT_TIMEOUT_NS: Final = 10**9
 _EFFECT_POLL_INTERVAL_S: Final = 0.02
-_START_CRASH: Final = r"exited with code \d+ before it was ready"
 _RETRY_INTERVAL_S: Final = 0.2
 _OBSERVE_TIMEOUT_S: Final = 1.0
 _FINAL_OBSERVE_TIMEOUT_S: Final = 3.0
@@ -510,9 +515,9 @@ class FaultExecutor:
                 self._emit(ev.RevertIntended(node=node, members=members, calls=calls, deadline=until), sync=True)
                 while True:
                     tries += 1
+                    crashed |= await self._find_crashed(injection) if problem else set()
                     async with detect_start(self._environment, self._clock, timed, on_slow_start=on_start) as running:
                         problem = await self._try_undo(injection, calls, until=until, last_error=problem)
-                    crashed |= {name for name in members if re.search(rf"(^|\s){re.escape(name)} {_START_CRASH}", problem)}
                     if tries > 1:  # an earlier try may have started the members
                         running.not_before = None
                     if first_start is None and was_down and running.since_after(began):
@@ -526,10 +531,8 @@ class FaultExecutor:
                 ev.RevertFailed(node=node, reason=problem, running=first_start.since if first_start else None), sync=True
             )
             return
-        for name in sorted(crashed - self.may_exit) if isinstance(self._environment, ShapesTogether) else ():
-            self._emit(
-                ev.MemberDied(member=name, detail="it exited after its start, and runs only because the revert was retried")
-            )
+        for name in sorted(crashed - self.may_exit):
+            self._emit(ev.MemberDied(member=name, detail="it exited after its start, so the revert was retried"))
         await self._record_replaced_members(identities, one_process="hit-process" in injection.proof.fault.pulls)
         started = first_start or running  # further tries only waited for a slow member, which is part of its recovery
         if isinstance(hit := injection.proof.condition, ProcessHit) and hit.act != "pause" and not was_down:
@@ -542,13 +545,32 @@ class FaultExecutor:
 
     async def _try_undo(self, injection: _Injection, calls: tuple[LeverCall, ...], *, until: int, last_error: str) -> str:
         """Run the undo calls of an injection once. Return the error, or an empty string on success."""
-        pull = partial(self._pull_lever, until=until)
+
+        async def pull(call: LeverCall) -> None:
+            starts = {call.member} if isinstance(call, Start) and self._start_proves_running(call.member) else set()
+            try:
+                await self._pull_lever(call, until=until)
+            except ExitedAtStartUp:
+                injection.started.update(starts)
+                raise
+            injection.started.update(starts)
+
         problem = await run_undo_calls(
             self._environment, calls, until - self._clock.monotonic_ns(), last_error=last_error, pull=pull
         )
         if not problem and (self._is_remote or self._plan.environment.kind not in KINDS):  # a plug-in's action may do nothing
             return await self._describe_still_down(injection)
         return problem
+
+    def _start_proves_running(self, member: str) -> bool:
+        """Return whether a member has run when its start returns. Otherwise, the start may do nothing or be deferred."""
+        waits = isinstance(self._environment, StartsWithoutWaiting) or self._plan.environment.readiness_check_of(member)
+        return bool(waits) and not any(fault.excuses for fault in self._active.faults_on(member))
+
+    async def _find_crashed(self, injection: _Injection) -> set[str]:
+        """Return the members that a revert has started and that are down again. Another try would hide their crashes."""
+        states = await self._try_observe(_FINAL_OBSERVE_TIMEOUT_S) if injection.started else {}
+        return {name for name in injection.started & states.keys() if not states[name].up and self._start_proves_running(name)}
 
     async def _identities_before_revert(self, node: str, states: Mapping[str, MemberState]) -> dict[str, str]:
         """Return the process identity of each target of a momentary fault, just before that fault is reverted.
@@ -623,6 +645,8 @@ class _Injection:
     proof: InjectionProof
     intent: ev.FaultIntended
     before: dict[str, MemberState]
+    started: set[str] = field(default_factory=set)
+    """The members that the revert has started so far."""
 
 
 def _without_early_starts(

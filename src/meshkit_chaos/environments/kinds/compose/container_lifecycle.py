@@ -18,7 +18,7 @@ from meshkit_chaos.environments.kinds.compose.logs import fetch_log_tail
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.member_draining import RunCheck
 from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
 _POLL_INTERVAL_S: Final = 0.05
@@ -168,6 +168,7 @@ class ContainerLifecycle:
             if may_exit and status == 0:
                 return
             message = f"{name} exited with code {status} before it was ready"
+            raise ExitedAtStartUp(message, hint=await fetch_log_tail(self._engine, container, self._redactor))
         raise EnvironmentProblem(message, hint=await fetch_log_tail(self._engine, container, self._redactor))
 
     async def _check_readiness(self, name: str, container: Container, check: Check | None) -> CheckResult:
