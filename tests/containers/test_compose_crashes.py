@@ -140,3 +140,14 @@ def test_externally_removed_container_is_reported(corner: Sandbox, engine: Priva
         run_checked(*compose, "up", "--detach")
         code, details = run_recover(run)
         assert code == 0, details
+
+
+@pytest.mark.nightly
+def test_recover_finds_a_run_in_a_directory_of_invocations(corner: Sandbox, engine: PrivateEngine) -> None:
+    """After a reboot, the user need not know which invocation was running."""
+    write_project(corner.folder)
+    run = corner.run("crash")
+    wait_for_event(run, ev.FaultInjected)
+    kill_together(run.process.pid, run.watchdog)
+    assert corner.command("recover", str(run.out.parent), "--wait=10s", within=180)[0] == 0
+    assert not engine.docker("ps", "--all", "--quiet").strip()

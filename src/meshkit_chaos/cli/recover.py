@@ -59,8 +59,8 @@ def recover_command(
 ) -> int:
     """Roll back the faults that a crashed run left behind, and report anything that is still wrong.
 
-    TARGET is the directory of a run or an invocation, the id of a running environment, or an environment file. Without TARGET,
-    the command recovers every persistent environment of the current user.
+    TARGET is the directory of a run or of one or more invocations, the id of a running environment, or an environment file.
+    Without TARGET, the command recovers every persistent environment of the current user.
 
     A run that deployed its own environment is found by its directory, so pass the --out directory in a CI cleanup step. On
     Kubernetes, its environment file is enough.

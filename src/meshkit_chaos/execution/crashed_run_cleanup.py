@@ -118,7 +118,7 @@ def _recover_lost_runs(description: EnvironmentDescription) -> list[RecoveredRun
     """Remove the deployments of dead runs whose results are not available, if the environment's kind can find them."""
     found = asyncio.run(load_driver(description).recover_lost_runs(description))
     if found is None:
-        logger.warning("to recover a run that deployed its own environment, pass its results directory")
+        logger.warning("runs that deployed their own environment were not checked; to recover one, pass its results directory")
     return [
         RecoveredRun(
             run=Path(name), left=left, message=f"still wrong: {'; '.join(left)}" if left else "rolled back and removed"
@@ -351,6 +351,8 @@ def _find_runs_for_target(target: str | None) -> list[tuple[Path, Path | None]]:
         return [(path, None)]
     if (path / LOG).is_file() or (path / RUNS).is_dir():
         return [(run, None) for run in find_runs_to_recover(path)]
+    if target not in list_environment_ids() and (invocations := sorted(path.glob(f"*/{LOG}"))):
+        return [(run, None) for log in invocations for run in find_runs_to_recover(log.parent)]
     namesakes = list(find_namesakes(target))
     if environment_folder(target).is_dir() or namesakes:
         idle = (name for name in namesakes if not is_held(environment_folder(name), by="`recover`"))
