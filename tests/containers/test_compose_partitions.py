@@ -156,3 +156,16 @@ def test_everyone_includes_one_off_containers(corner: Sandbox, engine: PrivateEn
             assert "ended early" in run.said() if command else "blocked" in engine.docker("logs", "earlier"), run.said()
         finally:
             engine.docker("rm", "--force", "earlier")
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("engine")
+def test_the_only_member_can_be_cut_off_from_unlisted_services(corner):
+    """The member serves a file only while it reaches its store."""
+    loop = "while sleep 0.2; do timeout 1 wget -qO- store:8080/hostname && touch /etc/ok || rm -f /etc/ok; done"
+    write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {shell_service(loop)}, store: {shell_service('true')}}}")
+    step = "{fault: partition, target: {names: [a]}, with: {links: everyone}, hold: 6s}"
+    probe = "  stored: {probe: {http: {url: 'http://a:8080/ok'}, timeout: 1s}}"
+    write_scenario(corner.folder, step, "{stay: stored, during: hold, tolerate: 1s}", more=probe)
+    run = corner.run("trial")
+    assert run.ended(within=180) == 1, run.said()

@@ -9,6 +9,7 @@ import difflib
 from collections.abc import Iterable, Iterator
 
 from meshkit_chaos.faults import CATALOGUE, Aim, Fault, Shape, parse_size, size_text
+from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.plan.graph_node_types import Capabilities, InjectNode, Node, RevertNode
 from meshkit_chaos.plan.overlapping_faults import (
     certain_targets,
@@ -245,6 +246,7 @@ def _dry_run_injection(step: FaultStep, fault: Fault, environment: EnvironmentDe
         members=members,
         clients=environment.long_running_clients,
         dependencies=environment.dependency_names,
+        unlisted=(UNLISTED,) if kind_of(environment).has_unlisted_services else (),
         parameters=fault.aim_parameters(step.parameters),
         roles=_stand_in_role_holders(step, fault, [member for member in members if member not in targets], environment),
     )

@@ -46,6 +46,8 @@ class EnvironmentKind:
     """Whether the driver's environments implement ``RunsWorkloads``."""
     reports_exits_late = False
     """Whether the exit of a member is reported after an unknown delay, so that a hold may begin before it is recorded."""
+    has_unlisted_services = False
+    """Whether network faults can cover services that the environment file does not list."""
     places_members = False
     """Whether the driver's environments implement ``PlacesMembers``."""
     look_every_s = 0.5
