@@ -54,9 +54,15 @@ def contains(outer: str, inner: str) -> bool:
 
 
 def _overlaps(source: str, mount: Mapping[str, str]) -> bool:
-    return source == mount.get("Name") or bool(
-        mount["Source"] and (contains(source, mount["Source"]) or contains(mount["Source"], source))
-    )
+    if source == mount.get("Name"):
+        return True
+    if not mount["Source"]:
+        return False
+    mounted = os.path.realpath(mount["Source"])
+    with contextlib.suppress(OSError):  # a volume may be backed by the directory
+        if Path(mounted).samefile(source):
+            return True
+    return contains(source, mounted) or contains(mounted, source)
 
 
 def outside_source(model: ComposeModel, mount: ComposeModel) -> str:
