@@ -130,3 +130,16 @@ def test_a_scale_up_gives_no_pass(namespace, kind):
     system.wait_for_event("fault.injected")
     namespace.kubectl("scale", kind, "echo", "--replicas=2")
     assert (run.wait(), "scale-up" in system.output) == (2, True), system.output
+
+
+@nightly
+@pytest.mark.parametrize("stopped", ["echo-0", "echo-1"])
+def test_a_probe_through_a_service_does_not_stay_with_a_healthy_pod(namespace, stopped):
+    """The Service keeps sending half of all new connections to the stopped member."""
+    careless = service()
+    careless["spec"] |= {"publishNotReadyAddresses": True, "ipFamilyPolicy": "SingleStack"}
+    up = {"probe": {"http": {"url": THROUGH_SERVICE}, "every": "250ms", "timeout": "1s", "need": "all"}}
+    scenario = {"objectives": [{"stay": "up", "during": "hold", "allowed": "10%", "tolerate": "0s"}]}
+    system = EchoSystem(namespace, workload(), careless)
+    system.describe(step("stop", "15s", on=stopped), scenario=scenario, file={"indicators": {"up": up}})
+    assert system.run("run") == 1, system.output

@@ -17,7 +17,7 @@ from virtual_runs import parse_test_environment
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
-from meshkit_chaos.environments.http_tcp_command_checks import run_check
+from meshkit_chaos.environments.http_tcp_command_checks import reconnect_unless_member, run_check
 from meshkit_chaos.environments.kinds.process.driver import ProcessDriver
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
@@ -263,6 +263,20 @@ def test_pooling_client_reconnects_on_connection_close(tmp_path, headers, second
             return [(await run_check(check, client=client, timeout=Duration.parse("20s"))).ok for _ in range(2)]
 
     assert asyncio.run(work()) == [True, second]
+
+
+@pytest.mark.parametrize(
+    ("url", "headers", "expected"),
+    [
+        ("http://${member.host}:80/", {}, {}),
+        ("http://proxy/${member.name}", {"Accept": "*/*"}, {"Accept": "*/*", "Connection": "close"}),
+        ("https://api.${member.namespace}.svc/", {}, {"Connection": "close"}),
+        ("http://proxy/", {"connection": "keep-alive"}, {"connection": "keep-alive"}),
+    ],
+)
+def test_a_probe_of_a_shared_address_reconnects_by_default(url, headers, expected):
+    """A reused connection would stay with one member."""
+    assert reconnect_unless_member(HttpCheck(url=url, headers=headers)).headers == expected
 
 
 def test_a_tcp_probe_that_times_out_reports_what_it_received(tmp_path, golden):

@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 import httpx2
+from msgspec import structs
 
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, NetworkLocation
@@ -33,6 +34,7 @@ _CHUNK_BYTES: Final = 65536
 _MAX_QUOTED_BYTES: Final = 4096
 """The amount of a response that is kept. It is shortened further only after secrets have been redacted."""
 _MAX_DETAIL_LENGTH: Final = 160
+_MEMBER_URL: Final = re.compile(r"(\w+://)?\$\{member\.(host|name)\}")
 _QUOTED_NUMBER: Final = re.compile(r"-?[0-9]{1,300}(\.[0-9]{1,300})?", re.ASCII)
 
 
@@ -57,6 +59,18 @@ async def run_redacted_check(
     folder = _command_directory(filled, values.get("environment.dir", "")) if isinstance(filled, CommandCheck) else None
     result = await run_check(filled, client=client, timeout=timeout, marker=marker, reach=reach, folder=folder)
     return CheckResult(result.ok, _to_single_line(secrets.redactor.text(result.detail)), result.value)
+
+
+def reconnect_unless_member(check: Check) -> Check:
+    """Return a check that opens a new connection for each request, unless it addresses a member or sets ``Connection``.
+
+    A Service or proxy chooses a member for each connection, so a reused connection would hide the outages of the others.
+    """
+    if not isinstance(check, HttpCheck) or _MEMBER_URL.match(check.url):
+        return check
+    if any(name.lower() == "connection" for name in check.headers):
+        return check
+    return structs.replace(check, headers={**check.headers, "Connection": "close"})
 
 
 def _command_directory(check: CommandCheck, environment_directory: str) -> str | None:

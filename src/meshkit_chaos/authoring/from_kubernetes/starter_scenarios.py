@@ -140,10 +140,7 @@ def _add_service_scenario(
         return
     service, port, target = min(routes, key=lambda one: (one[2] != main, len(name_of(one[0]))))
     address = f"{name_of(service)}.{snapshot.namespace}.svc:{port}"
-    request = _build_check(probe if target == main else {}, address)
-    if isinstance(http := request.get("http"), dict):  # a reused connection would stay with one healthy pod
-        http["headers"] = {**http.get("headers", {}), "Connection": "close"}
-    check = format_flow(request)[1:-1]
+    check = format_flow(_build_check(probe if target == main else {}, address))[1:-1]
     promise, objective = (
         "the Service fails for at most 5 of 20 seconds",
         "{stay: service-up, during: hold, allowed: 25%, tolerate: 0s}",

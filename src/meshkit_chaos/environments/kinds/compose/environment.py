@@ -19,7 +19,7 @@ from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.command_allowlist import Allowlist
-from meshkit_chaos.environments.http_tcp_command_checks import run_redacted_check
+from meshkit_chaos.environments.http_tcp_command_checks import reconnect_unless_member, run_redacted_check
 from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
 from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
 from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher
@@ -389,7 +389,7 @@ class ComposeEnvironment:
             except EnvironmentProblem as error:
                 return CheckResult(False, error.message)
         return await run_redacted_check(
-            check,
+            reconnect_unless_member(check),
             values=values,
             secrets=self.secrets,
             may_run=self._may_run,

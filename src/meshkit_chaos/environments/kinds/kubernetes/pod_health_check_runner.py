@@ -6,7 +6,7 @@ from pathlib import Path
 
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
-from meshkit_chaos.environments.http_tcp_command_checks import command_result, run_redacted_check
+from meshkit_chaos.environments.http_tcp_command_checks import command_result, reconnect_unless_member, run_redacted_check
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.local_ports import LocalPorts
@@ -71,7 +71,7 @@ class PodChecker:
                 return CheckResult(False, error.message)
             return command_result(check.argv[0], result.status, result.tail)
         return await run_redacted_check(
-            check,
+            reconnect_unless_member(check),
             values=self._template_values(member),
             secrets=self._secrets,
             may_run=command_allowlist.NO_COMMANDS,
