@@ -175,3 +175,14 @@ def test_the_outage_from_replacing_a_healthy_pod_is_no_failure(namespace):
     system.wait_for_event("effect.observed")
     fetch(namespace, "/keep/50000000")
     assert (run.wait(), "does not count as a failure" in system.output) == (2, True), system.output
+
+
+@nightly
+def test_a_member_that_only_its_new_pod_repairs_gives_no_pass(namespace):
+    """After its OOM kill, the member finds its own lock in an ``emptyDir`` volume and exits."""
+    member = container(command=["sh", "-c", 'mkdir /data/lock && exec "$@"', "-", *container()["command"]])
+    system = EchoSystem(namespace, workload(member, replicas=1)).describe(step("memory-pressure", "12s", left="16mb"))
+    run = system.start("run", "--out", "out")
+    system.wait_for_event("effect.observed")
+    fetch(namespace, "/keep/50000000")
+    assert (run.wait(), "may have repaired it" in system.output) == (2, True), system.output

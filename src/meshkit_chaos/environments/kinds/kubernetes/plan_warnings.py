@@ -90,17 +90,11 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
                 "the kubelet may restart the member"
             )
     if resource := LIMITED_RESOURCE.get(step.fault):
-        request = dig(pod.spec, f"resources.requests.{resource}", "0")
-        shares = [step.parameters.get("share"), step.ramp.to if step.ramp else None] if resource == "cpu" else []
-        below = any(Ratio.parse(str(share)).value < float(parse_quantity(request)) for share in shares if share)
-        if below or resource == "memory":
-            yield (
-                f"{step.fault} {'sets' if below else 'may set'} a limit below the request of {container} ({request}), and "
-                "lowers the request too; if other pods take that capacity meanwhile, the request cannot be restored"
-            )
-    if (resource or step.fault == "rolling-restart" or "drain-node" in actions) and (volumes := pod.temporary_volumes):
+        yield from _warn_about_limit(step, pod, resource)
+    volumes = ", ".join(pod.temporary_volumes)
+    if resource or (volumes and _replaces_pods(step)):
         when = " if the member restarts under the limit" if resource else ""
-        yield f"{step.fault} replaces the pod{when}, which empties its volumes {', '.join(volumes)}"
+        yield f"{step.fault} replaces the pod{when}{volumes and f', which empties its volumes {volumes}'}"
     if "drain-node" in actions:
         yield f"the pods that {step.fault} moves to other nodes stay there afterwards"
     if step.fault == "port-blocked":
@@ -108,7 +102,28 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
     if step.parameters.get("links") == "everyone":
         yield "`links: everyone` covers only members and dependencies; list any proxy between them under `dependencies`"
     if mesh.helper_image and step.fault in {"kill", "stop", "restart"} and pod.restarts and not vary_resources(pod):
-        yield f"{container} has restarted before, so the kubelet's back-off may prolong the fault: give it a memory request"
+        yield (
+            f"{container} has restarted before, so the kubelet's back-off may prolong the fault, or the revert may replace the "
+            "pod: give it a memory request"
+        )
+
+
+def _replaces_pods(step: FaultStep) -> bool:
+    return step.fault == "rolling-restart" or bool(CATALOGUE[step.fault].drains)
+
+
+def _warn_about_limit(step: FaultStep, pod: MemberPod, resource: str) -> Iterator[str]:
+    request = dig(pod.spec, f"resources.requests.{resource}", "0")
+    shares = [step.parameters.get("share"), step.ramp.to if step.ramp else None] if resource == "cpu" else []
+    below = any(Ratio.parse(str(share)).value < float(parse_quantity(request)) for share in shares if share)
+    if below or resource == "memory":
+        yield (
+            f"{step.fault} {'sets' if below else 'may set'} a limit below the request of the container {pod.container} "
+            f"({request}), and lowers the request too; if other pods take that capacity meanwhile, the request cannot be "
+            "restored"
+        )
+    if resource == "memory" and pod.restarts:
+        yield f"pod {pod.name} has restarted, so the kubelet may reject a lower memory limit: replace the pod first"
 
 
 async def _warn_about_rollouts(api: KubeApi, mesh: KubernetesSettings) -> list[str]:

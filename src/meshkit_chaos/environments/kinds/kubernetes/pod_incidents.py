@@ -16,6 +16,7 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.run_journal.events import ProblemNoted
 
 _CHECK_EVERY_S: Final = 1
+_SIGKILL_EXIT_CODE: Final = 137
 
 
 class PodIncidents:
@@ -43,6 +44,15 @@ class PodIncidents:
             where=where, message=message, replaced_at=at if emptied or pod.ready else UNSET, erased=bool(emptied)
         )
         self._notes.setdefault((where, message), event)
+        if emptied and not pod.ready and self._restart_failed(pod):
+            self.note(where, "it had not recovered from its exit, and emptying its volumes may have repaired it", outside=True)
+
+    def _restart_failed(self, pod: MemberPod) -> bool:
+        """Return whether a restarted container's last exit was its own, as opposed to a kill by a fault or by its limit."""
+        last = next(reversed(_exits(pod.status)), None)
+        if last is None or not pod.restarts or last.get("containerID") in self._own_exits:
+            return False
+        return last.get("reason") not in {"OOMKilled", "StartError"} and last["exitCode"] != _SIGKILL_EXIT_CODE
 
     def expect_exit(self, pod: MemberPod) -> None:
         """Record that a fault ends a member's container on purpose."""

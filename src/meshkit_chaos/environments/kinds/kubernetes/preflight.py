@@ -143,7 +143,8 @@ def find_workload_spec_problems(workload: KubeObject, group: MemberGroup, needs:
     """Yield each way in which a workload differs from the environment file, or lets a fault reach beyond its pods."""
     label, count = group.label, len(group.members)
     if (replicas := dig(workload, "spec.replicas", 1)) != count:
-        yield f"{label} has {replicas} replicas, but the blast radius was planned for {count}: check `count` under `members`"
+        hint = "check `count` under `members`" + (", and note that a dependency must have one replica" if count == 1 else "")
+        yield f"{label} has {replicas} replicas, but the blast radius was planned for {count}: {hint}"
     if dig(workload, "spec.ordinals.start"):
         yield f"{label} does not number its pods from 0, which the member names require"
     containers = [str(dig(container, "name")) for container in dig(workload, "spec.template.spec.containers", ())]

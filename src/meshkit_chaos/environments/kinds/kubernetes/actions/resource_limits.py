@@ -24,6 +24,7 @@ from meshkit_chaos.environments.expected_limits import ExpectedLimits
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
 from meshkit_chaos.environments.kinds.kubernetes.actions.cgroup_counters import CgroupSample
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import MeteredSpan, PodMeter, PodMeters
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_METRICS, PODS, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import running_helper_ids
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
@@ -34,6 +35,8 @@ from meshkit_chaos.faults.measurement_names import Figure
 
 _NOTE_PREFIX: Final = "limits-"
 _UNREPLACED: Final = "a limit that the node may keep until the pod is deleted"
+_RESTARTED_HINT: Final = "the kubelet may not know the memory use of a container that has restarted, so replace the pod"
+_POD_USAGE_HINT: Final = "the kubelet sets no limit below the whole pod's memory use including its page cache, so raise `left`"
 _QUANTITY: Final = re.compile(r"(.*?)([numkMGTPE]|[KMGTPE]i)?")
 _FACTORS: Final = {
     **{suffix: Decimal(1000) ** power for power, suffix in enumerate(("n", "u", "m", "", *"kMGTPE"), start=-3)},
@@ -146,7 +149,12 @@ class PodLimits:
                 _require_above_usage(member, limit, meter.latest, pod)
             resized = structs.replace(known, layers={**known.layers, layer: (resource, limit)})
             await self._write_undo_record(resized)
-            await self._resize(resized)
+            try:
+                await self._resize(resized)
+            except EnvironmentProblem as error:
+                if resource == "memory" and not isinstance(error, ApiRefusal):  # the kubelet only logs its reason
+                    error.hint = error.hint or (_RESTARTED_HINT if pod.restarts else _POD_USAGE_HINT)
+                raise
             self._reset_counters(member, pod.uid, resource)
 
     async def lift(self, member: str = "", layer: str = "") -> None:
