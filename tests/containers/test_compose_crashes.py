@@ -149,5 +149,6 @@ def test_recover_finds_a_run_in_a_directory_of_invocations(corner: Sandbox, engi
     run = corner.run("crash")
     wait_for_event(run, ev.FaultInjected)
     kill_together(run.process.pid, run.watchdog)
+    run.process.wait()
     assert corner.command("recover", str(run.out.parent), "--wait=10s", within=180)[0] == 0
     assert not engine.docker("ps", "--all", "--quiet").strip()
