@@ -120,7 +120,7 @@ class PodConnector(HostLocation):
             raise httpx2.ConnectError(str(error), request=request) from None
 
     async def close(self) -> None:
-        self.services.close()
+        await self.services.close()
         await self._proxy.close()
         await self._forwarder.close()
 

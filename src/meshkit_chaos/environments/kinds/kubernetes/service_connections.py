@@ -7,6 +7,8 @@ those of real clients, so they also meet endpoints that are added or removed lat
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import contextvars
 import re
 from typing import Final
 
@@ -24,6 +26,7 @@ from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, regi
 
 _SERVICE_HOST: Final = re.compile(r"(.+\.svc)(\..+)?")
 _CLIENT_POD: Final = "the client pod"
+_SPARES_PER_MEMBER: Final = 4
 
 
 def service_name_of(host: str) -> str:
@@ -39,7 +42,8 @@ class ServiceConnector:
         self._scope, self._launcher, self._forwarder = scope, launcher, forwarder
         self._pod = ""
         self._unused: list[Streams] = []
-        """Tunnels whose last request was rejected. Reusing them keeps an outage from flooding the API server."""
+        """Spare tunnels, and those whose last request was rejected, so that an outage does not flood the API server."""
+        self._refill: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
         """Start the client pod, and wait until it listens. Raises EnvironmentProblem."""
@@ -70,26 +74,39 @@ class ServiceConnector:
         except OSError as error:
             report_tool_failure(f"{_CLIENT_POD} failed: {error}")
             raise
+        if self._refill is None or self._refill.done():  # its own context keeps its delays out of this request's time
+            self._refill = asyncio.create_task(self._open_spares(), context=contextvars.Context())
         if problem := await _request(streams, f"{service_name_of(host)} {port}"):
             self._unused.append(streams)
             raise ConnectionRefusedError(f"{host}:{port}: {problem}")
         return streams
 
+    async def _open_spares(self) -> None:
+        """Open tunnels in advance. Each takes a TLS handshake with the API server, which would make a probe late."""
+        with contextlib.suppress(OSError):  # the next request reports it
+            while len(self._unused) < _SPARES_PER_MEMBER * len(self._scope.pods.members):
+                self._unused.append(await self._open_tunnel())
+
+    async def _open_tunnel(self) -> Streams:
+        return await self._forwarder.connect(self._scope.namespace, self._pod, SERVICE_CLIENT_PORT)
+
     async def _open(self) -> Streams:
         """Return a tunnel on which the client pod has just responded."""
         if not self._pod:
             raise ConnectionError("it runs only during a run with `.svc` in the address of a probe or workload")
-        namespace = self._scope.namespace
-        streams = (
-            self._unused.pop() if self._unused else await self._forwarder.connect(namespace, self._pod, SERVICE_CLIENT_PORT)
-        )
+        while self._unused and self._unused[0][0].at_eof():  # a load balancer may close idle tunnels
+            self._unused.pop(0)[1].close()
+        streams = self._unused.pop(0) if self._unused else await self._open_tunnel()
         await _request(streams, "")
         return streams
 
     async def _ping(self) -> None:
         self._unused.append(await self._open())
 
-    def close(self) -> None:
+    async def close(self) -> None:
+        if self._refill is not None:
+            self._refill.cancel()
+            await asyncio.wait([self._refill])
         while self._unused:
             self._unused.pop()[1].close()
 
