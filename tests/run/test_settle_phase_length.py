@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from virtual_runs import SECOND, run_virtual, scenario_file_text, scenario_text
+from virtual_runs import INDICATORS, SECOND, run_virtual, scenario_file_text, scenario_text
 
 from meshkit_chaos.run_journal import events as ev
 
@@ -25,3 +25,14 @@ def test_extra_rounds_are_skipped_only_if_the_system_settled(tmp_path: Path, ste
     (ended,) = [entry.t for entry, event in run.record.of(ev.PhaseEntered) if event.phase == "verify"]
     assert run.verdict.verdict == verdict
     assert beyond[0] <= (ended - due) / SECOND <= beyond[1]
+
+
+def test_an_indicator_that_is_good_only_during_the_fault_is_not_awaited(tmp_path: Path) -> None:
+    """With ``flaps: allowed``, its state after the revert cannot change the verdict."""
+    indicators = f"{INDICATORS}  degraded: {{promql: sum(up), good: '== 2'}}\n"
+    objectives = "[{converge: degraded, within: 2s, flaps: allowed, disturbance: optional}]"
+    scenario = scenario_text(steps="[{fault: kill, target: {count: 1}, hold: 6s}]", objectives=objectives)
+    run = run_virtual(tmp_path, scenario_file_text(scenario, indicators=indicators))
+    (began,) = [entry.t for entry, event in run.record.of(ev.PhaseEntered) if event.phase == "verify"]
+    assert run.verdict.verdict == "pass", run.verdict.findings
+    assert run.record.first(ev.EnvironmentVerified)[0].t - began < 2 * SECOND

@@ -74,10 +74,11 @@ def stay_outage_waits(plan: Plan) -> dict[str, int]:
 def revert_outage_waits(plan: Plan, last_good: Mapping[str, int], revert_times: Iterable[int]) -> dict[str, int]:
     """Return, by indicator, how long to observe an outage that a revert may have caused, in ns.
 
-    Such an outage counts only if it never ends.
+    Such an outage counts only if it never ends, and not at all with ``flaps: allowed``.
     """
     since = min(revert_times, default=None)
-    timed = (one.indicator for one in plan.scenario.objectives if one.type.starts_at == "injection" or one.after is not None)
+    strict = (one for one in plan.scenario.objectives if one.flaps != "allowed")
+    timed = (one.indicator for one in strict if one.type.starts_at == "injection" or one.after is not None)
     recent = (name for name in timed if since is not None and last_good.get(name, 0) >= since - _sampling_margin(plan))
     return dict.fromkeys(recent, plan.scenario.rollback.within.ns)
 
