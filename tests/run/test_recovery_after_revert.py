@@ -5,7 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from virtual_runs import run_virtual, scenario_file_text, scenario_text
+from virtual_runs import Staged, run_virtual, scenario_file_text, scenario_text
+
+from meshkit_chaos.run_journal import events as ev
 
 AFTER_REVERT_NOTE = (
     "only after the revert had started, 3 s after the injection; hold the fault longer to see whether the system "
@@ -39,3 +41,11 @@ def test_late_recovery_does_not_suggest_a_longer_hold(tmp_path: Path) -> None:
     ran = run_virtual(tmp_path / "run", scenario_file_text(scenario))
     assert ran.verdict.verdict == "fail"
     assert "hold the fault longer" not in ran.said("converge-one-leader")
+
+
+@pytest.mark.parametrize("deployed", [False, True])
+def test_a_role_that_moved_in_a_persistent_environment_is_reported(tmp_path, deployed):
+    """The run still passes and ends clean."""
+    ran = run_virtual(tmp_path, staged=Staged(deployed=deployed))
+    assert (ran.verdict.verdict, ran.verdict.environment) == ("pass", "clean")
+    assert [event.where for _, event in ran.record.of(ev.ProblemNoted)] == ([] if deployed else ["role leader"])

@@ -95,6 +95,8 @@ class FaultExecutor:
         self._unconfirmed: set[str] = set()
         self._first_targets: dict[str, tuple[str, ...]] = {}
         self._in_effect: set[str] = set()
+        self.first_holders: dict[str, frozenset[str]] = {}
+        """The members that held each role when a fault first referred to it."""
         self.moved_members: set[str] = set()
         """The evicted members that are ready on another node, and that no fault can have taken down since."""
         self.stalls = StallDetector(clock)
@@ -281,6 +283,7 @@ class FaultExecutor:
         count = requested_target_count(target, len(candidates))
         members = choose_targets(candidates, count=count, seed=self._plan.seed, node=node.id)
         self._first_targets.setdefault(node.step.id, members)
+        self.first_holders = roles | self.first_holders
         members = self._add_colocated(node.step, members, placements, held=command.held)
         if target.dependency is None:
             newly_affected = len(set(members) - command.under - down)

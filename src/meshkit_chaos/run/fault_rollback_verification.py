@@ -175,6 +175,17 @@ async def restore_sidecars(environment: Environment, before: dict[str, MemberSta
                 await environment.reattach_sidecars(member)
 
 
+async def describe_moved_roles(environment: Environment, before: Mapping[str, frozenset[str]]) -> dict[str, str]:
+    """Describe each role that other members hold now. No revert moves a role back."""
+    moved = {}
+    with contextlib.suppress(EnvironmentProblem, TimeoutError):
+        async with asyncio.timeout(_READY_TIMEOUT.seconds):
+            for role, old in before.items():
+                if (new := await environment.holders(role)) and new != old:
+                    moved[role] = f"it moved from {', '.join(sorted(old))} to {', '.join(sorted(new))}, and stays there"
+    return moved
+
+
 async def describe_not_ready(environment: Environment, ready: ReadyOf, names: Iterable[str]) -> dict[str, str]:
     """Run the readiness checks of the named members, and return a message for each one that fails."""
     checks = {name: when.check for name in names if (when := ready(name)) is not None}

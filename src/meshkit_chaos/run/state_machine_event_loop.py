@@ -24,6 +24,7 @@ from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, st
 from meshkit_chaos.run.fault_executor import FaultExecutor
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
+    describe_moved_roles,
     ignore_digests,
     restore_sidecars,
     run_undo_calls,
@@ -393,6 +394,9 @@ class Engine:
             after, differences = await self._compare_with_fingerprint()
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
+        if not self._state.deploys and not differences:
+            for role, message in (await describe_moved_roles(self._environment, self._executor.first_holders)).items():
+                self.emit(ev.ProblemNoted(where=f"role {role}", message=message))
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
 
     async def _start_exited_members(self) -> None:
