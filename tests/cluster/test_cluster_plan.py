@@ -144,3 +144,16 @@ def test_a_harsher_rollout_than_the_rolling_restart_is_named(namespace):
         strategy = f"rollingUpdate: {{maxUnavailable: {limit}}}" if limit else "type: Recreate, rollingUpdate: null"
         namespace.kubectl("patch", "deployment", "echo", "--patch", f"spec: {{strategy: {{{strategy}}}}}")
         assert ("takes 2 down" in str(DRIVER.find_plan_warnings([system.plan]))) == warns
+
+
+@nightly
+def test_a_service_that_prefers_some_pods_is_named(namespace):
+    """The warning is also part of the report, and needs no more rights than ``env rbac`` grants."""
+    up = {"probe": {"http": {"url": "http://echo.${member.namespace}.svc/"}}}
+    system = EchoSystem(namespace, workload(), service()).describe(step("stop"), file={"indicators": {"up": up}})
+    assert "only some pods" not in str(DRIVER.find_plan_warnings([system.plan]))
+    for setting in ("trafficDistribution: PreferClose", "internalTrafficPolicy: Local", "sessionAffinity: ClientIP"):
+        namespace.kubectl("patch", "service", "echo", "--patch", f"spec: {{{setting}}}")
+        assert setting in str(DRIVER.find_plan_warnings([system.plan]))
+    with system.claimed():
+        assert [one.where for one in system.environment.take_incidents()] == ["Service echo"]

@@ -11,7 +11,7 @@ from meshkit_chaos.authoring.from_compose.starter_scenarios import add_scenario_
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Snapshot
 from meshkit_chaos.authoring.from_kubernetes.containers import Container, reference_of
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig, name_of
-from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses
+from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses, find_routing_preference
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import SCENARIOS
 
@@ -139,6 +139,9 @@ def _add_service_scenario(
     if not routes:
         return
     service, port, target = min(routes, key=lambda one: (one[2] != main, len(name_of(one[0]))))
+    if member.replicas > 1 and (setting := find_routing_preference(service)):
+        draft.notes.append(f"the Service {name_of(service)} is not probed: with `{setting}`, one client reaches only some pods")
+        return
     address = f"{name_of(service)}.{snapshot.namespace}.svc:{port}"
     check = format_flow(_build_check(probe if target == main else {}, address))[1:-1]
     promise, objective = (

@@ -29,7 +29,7 @@ from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, W
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
 from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import load_pinned_context, resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_problems
-from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import find_pod_warnings
+from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import find_partly_probed_services, find_pod_warnings
 from meshkit_chaos.environments.kinds.kubernetes.pod_health_check_runner import PodChecker
 from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import PodIncidents
 from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
@@ -157,6 +157,8 @@ class KubernetesEnvironment:
         if reasons := await find_plan_problems(api, mesh, pods, plan, needs):
             raise EnvironmentProblem("; ".join(reasons))
         sys.stderr.writelines(f"warning: {line}\n" for line in await find_pod_warnings(api, mesh, pods, [plan]))
+        for where, message in (await find_partly_probed_services(api, mesh, [plan])).items():
+            self.scope.incidents.note(where, message)
         self._were_ready = {member: pod.ready_containers for member, pod in pods.items()}
         if ClusterNeed.MEMORY in needs:
             await self._launcher.wait_for_idle_helpers()

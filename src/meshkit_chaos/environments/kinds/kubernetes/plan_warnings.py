@@ -20,6 +20,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, format_label_selector
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import LIMITED_RESOURCE, list_if_allowed, possible_targets
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
+from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses, find_routing_preference
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.plan.step_compiler import fault_steps
@@ -76,6 +77,7 @@ async def find_pod_warnings(
             f"a network fault affects all members in a pod, such as {mesh.slot_of(shared[0])} and {shared[0]}, but not the "
             "traffic between them"
         )
+    warnings += (f"{where}: {text}" for where, text in (await find_partly_probed_services(api, mesh, plans)).items())
     return list(dict.fromkeys([*warnings, *await _warn_about_services(api, mesh, plans, shapes="shape" in actions)]))
 
 
@@ -158,6 +160,22 @@ async def _warn_about_budgets(api: KubeApi, mesh: KubernetesSettings, pods: Mapp
         elif not allowed:
             warnings.append(f"{label}, so no member can be stopped")
     return warnings
+
+
+async def find_partly_probed_services(api: KubeApi, mesh: KubernetesSettings, plans: Sequence[Plan]) -> dict[str, str]:
+    """Describe each Service through which the run's only client may never meet the pod that a fault has hit."""
+    description, found = plans[0].environment, {}
+    hosts = {host_of(check, description) for check in network_checks(description, [plan.scenario for plan in plans])}
+    names = {host.lower().partition(".")[0] for host in hosts if not host.startswith("${")}
+    services = await list_if_allowed(api, SERVICES.path(mesh.namespace)) if names else ()
+    for service in (one for one in services or () if name_of(one) in names):
+        setting = find_routing_preference(service) if cluster_addresses(service) else "clusterIP: None"
+        if setting:
+            found[f"Service {name_of(service)}"] = (
+                f"with `{setting}`, the run's one client may reach only some pods, so a pass does not show that all clients "
+                "are served; probe the members directly too"
+            )
+    return found
 
 
 async def _warn_about_services(api: KubeApi, mesh: KubernetesSettings, plans: Sequence[Plan], *, shapes: bool) -> list[str]:

@@ -26,3 +26,14 @@ def target_ports(pod: KubeObject, services: Iterable[KubeObject]) -> tuple[int, 
     named = {port.get("name"): port["containerPort"] for container in containers for port in container.get("ports", ())}
     targets = (port["targetPort"] for service in services for port in dig(service, "spec.ports", ()))
     return tuple(sorted({number for target in targets if isinstance(number := named.get(target, target), int)}))
+
+
+def find_routing_preference(service: KubeObject) -> str:
+    """Return the setting by which a Service sends one client's requests to only some of its pods, or ""."""
+    annotations = dig(service, "metadata.annotations", {})
+    settings = {
+        **{key: dig(service, f"spec.{key}", "") for key in ("sessionAffinity", "internalTrafficPolicy", "trafficDistribution")},
+        **{key: annotations.get(f"service.kubernetes.io/{key}", "") for key in ("topology-mode", "topology-aware-hints")},
+    }
+    neutral = {"", "none", "cluster", "disabled"}
+    return next((f"{key}: {value}" for key, value in settings.items() if value.lower() not in neutral), "")
