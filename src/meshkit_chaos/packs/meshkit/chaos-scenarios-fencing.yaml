@@ -20,6 +20,7 @@ indicators:
     probe:
       http: {url: "http://${dependency.leases.host}:${dependency.leases.port.main}/", path: lateWrites, equals: 0}
       every: 1s
+      need: any
     good_when_down: true
     description: no leader has kept writing with an old fence token
 

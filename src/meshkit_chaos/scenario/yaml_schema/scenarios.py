@@ -73,7 +73,8 @@ class ProbeText(CheckText):
     )
     need: Literal["any", "all", "majority"] | None = optional_key(
         "The number of members on which the probe must succeed for the indicator to be good. Omit it if `promql` reads the "
-        "probe's series.",
+        "probe's series. For an `http` or `tcp` request that is the same for every member, such as one to a load balancer, "
+        "the default is `all`.",
         default="any",
     )
 

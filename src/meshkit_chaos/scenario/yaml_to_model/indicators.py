@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final
 
@@ -30,6 +31,9 @@ _AGGREGATION_BY_NEED: Final = {
     "majority": ("avg", Band(">", 0.5)),
 }
 """The PromQL aggregation and the threshold for each value of a probe's ``need`` key."""
+_LOOPBACK: Final = re.compile(r"(\w+://)?(localhost\b|127\.|\[::1\])")
+_SHARED_TEMPLATE: Final = re.compile(r"\$\{member\.namespace\}|\.svc[\w.]*:\$\{member\.port\.")
+"""The member templates that lead to the same Kubernetes Service for every member."""
 _MIN_COMMAND_INTERVAL: Final = Duration(10**9)
 _MIN_PROBE_INTERVAL: Final = Duration(10**7)
 
@@ -164,7 +168,7 @@ def _build_indicator(name: str, text: IndicatorText, *, at: Location, context: L
     if text.measure is not None:
         at.child("measure").report("MC144", "`measure` needs a `workload`", hint="add `workload: NAME`", of_key=True)
     probe = _build_probe(name, text.probe, at=at.child("probe"), context=context) if text.probe is not None else None
-    query, band = _resolve_query_and_threshold(name, text, at=at)
+    query, band = _resolve_query_and_threshold(name, text, at=at, context=context)
     has_query = text.promql is not None or text.alert is not None
     facts = _analyse_and_lint_query(query, text=text, at=at, context=context) if has_query else analyse_query(query)
     measures = has_query or text.probe is not None
@@ -238,7 +242,20 @@ def _lint_alert_keys(text: IndicatorText, *, at: Location) -> None:
         at.child(*place).report("MC014", message, hint="use only one of them", of_key=True)
 
 
-def _resolve_query_and_threshold(name: str, text: IndicatorText, *, at: Location) -> tuple[str, Band]:
+def _default_need(text: ProbeText, environment: EnvironmentDescription | None) -> str:
+    """Return ``all`` for a probe that sends every member's request to the same address, and otherwise ``any``.
+
+    Behind a load balancer, ``any`` would let the requests that reach a healthy member hide those that fail.
+    """
+    if isinstance(check := text.value(), CommandCheck):
+        return "any"
+    address = check.url if isinstance(check, HttpCheck) else check.address
+    if environment is not None and environment.network and not text.asked_from and _LOOPBACK.match(address):
+        return "any"  # each member has its own loopback interface
+    return "any" if "${member." in _SHARED_TEMPLATE.sub("", repr(check)) else "all"
+
+
+def _resolve_query_and_threshold(name: str, text: IndicatorText, *, at: Location, context: LintContext) -> tuple[str, Band]:
     """Return an indicator's PromQL query and threshold, and report missing or conflicting keys."""
     if text.alert is not None:
         _lint_alert_keys(text, at=at)
@@ -252,7 +269,7 @@ def _resolve_query_and_threshold(name: str, text: IndicatorText, *, at: Location
         assert text.probe is not None
         if text.kind == "event":
             at.child("kind").report("MC112", "a probe without a query is a state, not a counter", hint="remove `kind:`")
-        aggregate, band = _AGGREGATION_BY_NEED[text.probe.need or "any"]
+        aggregate, band = _AGGREGATION_BY_NEED[text.probe.need or _default_need(text.probe, context.environment)]
         return f'{aggregate}(probe_success{{probe="{name}"}})', text.good or band
     if text.probe is not None and text.probe.need is not None:
         hint = "remove either `need` or the query"
