@@ -54,7 +54,7 @@ def test_a_proxy_is_cut_off_or_named(corner: Sandbox, parameters: str, code: int
     write_scenario(corner.folder, step, STAYS, more=PEER)
     run = corner.run("trial")
     assert run.ended(within=180) == code, run.said()
-    assert ("relay could still reach both sides" in (run.out / "summary.md").read_text()) == (code == 0)
+    assert ("relay had no links cut" in (run.out / "summary.md").read_text()) == (code == 0)
 
 
 def test_traffic_through_a_host_port_works_but_gives_no_pass(corner: Sandbox) -> None:

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 
 import pytest
-from virtual_runs import ENVIRONMENT, INDICATORS, FinishedRun, run_virtual, scenario_file_text, scenario_text
+from virtual_runs import ENVIRONMENT, INDICATORS, FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
+
+from meshkit_chaos.run_journal import events as ev
 
 HELD = "[{fault: kill, target: {role: leader}, hold: 6s}]"
 CHANGES = f"""{INDICATORS.rstrip()}
@@ -57,3 +60,39 @@ def test_a_wait_after_a_momentary_fault_is_its_hold(tmp_path: Path) -> None:
     steps = "[{fault: restart, target: {count: 1, not_role: leader}}, {wait: 4s}]"
     ran = run(tmp_path, "stay: one-leader, during: hold", steps=steps)
     assert ran.verdict.verdict == "pass", ran.verdict.findings
+
+
+@pytest.mark.parametrize(
+    ("objectives", "verdict"),
+    [
+        ("{stay: served, during: hold}", "inconclusive"),
+        ("{stay: served, during: hold}, {stay: served, id: all, during: inject}", "fail"),
+        ("{stay: served, during: hold}, {stay: served, id: all, during: inject, allowed: 90%}", "pass"),
+        ("{stay: served, during: hold, tolerate: 5s}", "pass"),
+    ],
+)
+def test_the_pauses_of_a_rolling_restart_alone_give_no_pass(tmp_path: Path, objectives: str, verdict: str) -> None:
+    """Each member is down for a second, and is back before the pause begins."""
+
+    def slow_down(staged, entry):
+        if isinstance(entry.event, ev.PhaseEntered) and entry.event.phase == "baseline":
+            pull = staged.mesh.pull
+
+            async def slow_pull(call):
+                await pull(call)
+                await asyncio.sleep(1)
+
+            staged.mesh.pull = slow_pull
+
+    steps = "[{fault: rolling-restart, target: {share: 100%}, with: {pause: 2s}}]"
+    scenario = scenario_text(steps=steps, objectives=f"[{objectives}]", head=HEAD)
+    text = scenario_file_text(scenario, indicators=f"{INDICATORS}  served: {{promql: sum(up), good: '== 3'}}\n")
+    ran = run_virtual(tmp_path, text, staged=Staged(interfere=slow_down))
+    assert ran.verdict.verdict == verdict, ran.said("stay-served")
+
+
+def test_an_outage_in_another_phase_is_pointed_out(tmp_path: Path) -> None:
+    """The election is over long before the settle phase."""
+    ran = run(tmp_path, "stay: one-leader, during: settle")
+    assert ran.verdict.verdict == "pass"
+    assert any("`during: hold`" in one.hint for one in ran.verdict.findings)

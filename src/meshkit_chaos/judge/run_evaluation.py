@@ -27,7 +27,7 @@ from meshkit_chaos.judge.run_validity_checks import (
     judge_steady_state,
 )
 from meshkit_chaos.judge.tcp_probe_false_passes import discount_connect_only_probes
-from meshkit_chaos.judge.unevaluated_outage_hint import add_idle_outage_hint
+from meshkit_chaos.judge.unevaluated_outage_hint import account_for_unevaluated_outages
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, FindingAbout, Verdict, worst_verdict
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
@@ -200,14 +200,14 @@ def _judge_objectives(record: Record, scenario: Scenario) -> Iterator[Finding]:
 def _judge_objective_by_id(record: Record, scenario: Scenario, name: str) -> list[Finding]:
     """Evaluate the named objective, and correct the result for known weaknesses of the measurement.
 
-    These are probes that only open a TCP connection, outages during waits without a fault, and resource shortages of the test
+    These are probes that only open a TCP connection, outages that no objective evaluates, and resource shortages of the test
     machine.
     """
     findings = []
     for objective in (one for one in scenario.objectives if one.id == name):
         judge = partial(judge_objective, objective=objective, scenario=scenario)
         result = discount_connect_only_probes(record, scenario, objective, result=judge(record), judge=judge)
-        result = add_idle_outage_hint(record, scenario, objective, result)
+        result = account_for_unevaluated_outages(record, scenario, objective, result)
         findings.append(_add_scenario_description(excuse_shortages(record, scenario, result, judge), scenario))
     return findings
 

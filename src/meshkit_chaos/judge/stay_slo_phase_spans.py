@@ -34,6 +34,11 @@ def find_phase_spans(record: Record, during: PhaseName | None, *, without_stalls
     return spans
 
 
+def find_rolling_spans(record: Record) -> tuple[PhaseSpan, ...]:
+    """Return the time spans of the faults that target members one after another."""
+    return _merge_spans(_rolling_fault_spans(record))
+
+
 def find_idle_waits(record: Record) -> tuple[PhaseSpan, ...]:
     """Return the time spans in which a run waited between steps while no fault was active or being injected."""
     covered = _merge_spans([*find_phase_spans(record, "hold"), *find_phase_spans(record, "inject")])
@@ -61,7 +66,7 @@ def _phases_without_stalls(record: Record, during: PhaseName | None) -> list[Pha
     short to be recorded can explain an action that took no longer than that.
     """
     stalls = [(event.since - ev.STALL_CHECK_NS, entry.t) for entry, event in record.of(ev.RunnerStalled)]
-    stalls += [*find_slow_gateway_periods(record), *_unreported_exit_periods(record)]
+    stalls += [*find_slow_gateway_periods(record), *_unreported_exit_periods(record, during)]
     phases = list(phase_spans(record))
     for index, span in enumerate(phases[:-1]):
         if span.phase in {"inject", "revert"}:
@@ -73,15 +78,17 @@ def _phases_without_stalls(record: Record, during: PhaseName | None) -> list[Pha
     return phases
 
 
-def _unreported_exit_periods(record: Record) -> Iterator[tuple[int, int]]:
+def _unreported_exit_periods(record: Record, during: PhaseName | None) -> Iterator[tuple[int, int]]:
     """Yield the periods in which a fault may have taken a member down before its environment reported that."""
     if record.started is None or record.started.plan.environment.kind not in KINDS:
         return
     late = kind_of(record.started.plan.environment).reports_exits_late
     # A supervisor can replace a single process before its exit is confirmed.
     supervised = {intent.node for _, intent in record.of(ev.FaultIntended) if "hit-process" in map(lever_name, intent.calls)}
+    # The injection of a drain is the whole eviction, however early the pod's process exits.
+    faults = {"kill", "stop"} if during == "inject" else {"kill", "stop", "drain-node", "zone-outage"}
     for window in find_injections(record):
-        if window.fault in {"kill", "stop", "drain-node", "zone-outage"} and (late or window.node in supervised):
+        if window.fault in faults and (late or window.node in supervised):
             yield window.intended, window.revert_intended or record.entries[-1].t
         elif window.fault == "memory-pressure" and window.injected:  # an OOM kill can delay the check of the limit
             yield window.injected, window.revert_intended or record.entries[-1].t

@@ -125,6 +125,8 @@ def judge_stay(record: Record, objective: Objective, indicator: Indicator) -> Fi
         or (unstalled := find_phase_spans(record, objective.during, without_stalls=True)) == spans
     ):
         return result
+    if result.verdict == "pass" and result.share is not None and not result.share.most and _lies_within(unstalled, spans):
+        return result  # no part of a phase without outages has one, even if that part is too short for a sample
     alternative = judge_stay_over(unstalled, record, objective, indicator)
     if alternative.verdict == result.verdict:
         return result
@@ -134,6 +136,10 @@ def judge_stay(record: Record, objective: Objective, indicator: Indicator) -> Fi
     )
     hint = "run it again on a less busy machine, or use `always` to cover the injection too"
     return structs.replace(alternative, verdict="inconclusive", sentence=sentence, hint=hint)
+
+
+def _lies_within(inner: Sequence[PhaseSpan], outer: Sequence[PhaseSpan]) -> bool:
+    return all(_total_overlap(span.start, span.end, outer) == span.end - span.start for span in inner)
 
 
 def _may_fit_the_planned_phase(record: Record, objective: Objective, share: Share) -> bool:

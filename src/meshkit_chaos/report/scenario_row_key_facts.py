@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
-from meshkit_chaos.judge.unevaluated_outage_hint import IDLE_WAIT_HINT
+from meshkit_chaos.judge.unevaluated_outage_hint import UNEVALUATED_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Repetition, Verdict
 from meshkit_chaos.report.shared_labels_and_formats import URGENCY, explain_run_verdict, find_run_hint, limit_usage
 
@@ -59,7 +59,7 @@ def explain_scenario_verdict(repetition: Repetition, runs: Sequence[Verdict]) ->
 def find_scenario_hint(repetition: Repetition, runs: Iterable[Verdict]) -> str:
     """Return the troubleshooting hint of a run that has the scenario's verdict, or "" if there is nothing to do."""
     if repetition.verdict == "pass":
-        return next((finding.hint for run in runs for finding in run.findings if IDLE_WAIT_HINT in finding.hint), "")
+        return next((finding.hint for run in runs for finding in run.findings if UNEVALUATED_HINT in finding.hint), "")
     return next((hint for run in runs if run.verdict == repetition.verdict and (hint := find_run_hint(run))), "")
 
 

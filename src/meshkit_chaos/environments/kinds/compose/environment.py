@@ -441,9 +441,7 @@ class ComposeEnvironment:
         notes = [ProblemNoted(where="project", message=warning) for warning in self._warnings]
         for partition, relays in self._links.relays.items():
             names = [name for name in relays if name not in self.capabilities().members]
-            message = (
-                f"{', '.join(names)} could still reach both sides; if members talk through a service, use `links: everyone`"
-            )
+            message = f"{', '.join(names)} had no links cut; if members talk through a service, use `links: everyone`"
             notes += [ProblemNoted(where=f"partition {partition}", message=message)] if names else []
         for name, table in self._processes.items():
             notes += (ProblemNoted(where=name, message="the revert restarted it", replaced_at=at) for at in table.stopped_at)

@@ -89,7 +89,7 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         if step.hold is None or step.hold.seconds >= patience:
             yield (
                 f"the liveness probe of {container} can fail after {patience}s, which is within the hold of {step.fault}, so "
-                "the kubelet may restart the member"
+                "the kubelet may restart the member; if you expect that, add `may_exit: [target]` to the step"
             )
     if resource := LIMITED_RESOURCE.get(step.fault):
         yield from _warn_about_limit(step, pod, resource)
