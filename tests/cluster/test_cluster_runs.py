@@ -143,3 +143,13 @@ def test_a_probe_through_a_service_does_not_stay_with_a_healthy_pod(namespace, s
     system = EchoSystem(namespace, workload(), careless)
     system.describe(step("stop", "15s", on=stopped), scenario=scenario, file={"indicators": {"up": up}})
     assert system.run("run") == 1, system.output
+
+
+@nightly
+@pytest.mark.parametrize("fault", ["kill", "restart", "stop"])
+def test_recovery_counts_from_a_start_that_crashes_at_once(namespace, fault):
+    """The second and third starts fail, and the kubelet's back-off delays the one that works."""
+    script = 'echo >>/data/n; case $(wc -l </data/n) in 2|3) exit 1; esac; exec "$@"'
+    system = EchoSystem(namespace, workload(container(command=["sh", "-c", script, "-", *container()["command"]]), replicas=1))
+    system.describe(step(fault), scenario={"objectives": [{"recover": "up", "within": "6s"}]})
+    assert system.run("run") == 1, system.output

@@ -47,3 +47,11 @@ def test_a_pod_starts_with_its_first_container(seen: MemberPod, earliest: int | 
     clock.advance_to(20 * S)
     assert starts.check_started("m", seen) == (earliest is not None)
     assert (starts.earliest.get("m"), starts.latest.get("m")) == ((earliest * S, 20 * S) if earliest else (None, None))
+
+
+def test_a_new_pod_starts_with_an_init_container_that_has_crashed() -> None:
+    """The container was never seen running, and now waits for its back-off."""
+    starts, seen = PodStartTimes(ManualClock(wall_ns=WALL)), pod("new", WAITING, WAITING)
+    starts.record_stopping("m", pod("old", WAITING, WAITING))
+    seen.raw["status"]["initContainerStatuses"][0]["lastState"] = container_state("terminated", 0)
+    assert starts.check_started("m", seen)

@@ -324,7 +324,7 @@ class KubernetesEnvironment:
         await self._levers.pull(call, max_duration=max_duration, restarts=restarts)
 
     async def start_without_waiting(self, member: str) -> None:
-        self._starts.expect_start(member)
+        self._starts.expect_start(member, self.scope.pods.last.get(member))
         await self._levers.pull(Start(member), max_duration=_DEFAULT_HOLD, restarts=True)
         async with fail_after(
             self.scope.ready_within, f"member {member} did not start", partial(self.scope.explain_not_ready, member)

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 
 _SECOND: Final = 10**9
@@ -27,16 +27,20 @@ class PodStartTimes:
         self._clock = clock
         self._stopped_pod_uids: dict[str, str] = {}
         self._stopping_since: dict[str, int] = {}
+        self._earlier_containers: dict[str, set[str]] = {}
 
     def record_stopping(self, member: str, pod: MemberPod | None) -> None:
         """Record that a member is about to be killed or stopped."""
         self._stopped_pod_uids[member] = pod.uid if pod is not None else ""
+        self._earlier_containers[member] = _container_ids(pod) if pod is not None else set()
         self._stopping_since[member] = self._clock.monotonic_ns()
 
-    def expect_start(self, member: str) -> None:
+    def expect_start(self, member: str, pod: MemberPod | None = None) -> None:
         """Clear a member's previous start time, because the member is about to be started."""
         self.earliest.pop(member, None)
         self.latest.pop(member, None)
+        if pod is not None and pod.held:  # it may have restarted once before the hold took effect
+            self._earlier_containers.setdefault(member, set()).update(_container_ids(pod))
 
     def check_started(self, member: str, pod: MemberPod | None, *, seen_running: Mapping[str, int] | None = None) -> bool:
         """Return whether the pod shows that the member has started, and record the start time if so.
@@ -49,9 +53,13 @@ class PodStartTimes:
         if replaced := self._stopped_pod_uids.get(member, pod.uid) != pod.uid:
             containers = [*dig(pod.raw, "status.initContainerStatuses", ()), *dig(pod.raw, "status.containerStatuses", ())]
         states = [entry.get("state", {}) for entry in containers]
+        states += [entry.get("lastState", {}) for entry in containers] if replaced else []
         started = [state[name] for state in states for name in ("running", "terminated") if name in state]
+        if (earlier := self._earlier_containers.get(member)) is not None:  # a container may crash before it is seen running
+            started += [end for end in _exits(pod) if end.get("containerID", "") not in earlier]
         if not started:
             return False
+        self._earlier_containers.pop(member, None)
         now = self.latest[member] = self._clock.monotonic_ns()
         stamps = [datetime.fromisoformat(entry["startedAt"]).timestamp() for entry in started if entry.get("startedAt")]
         if stamps and member in self._stopping_since:
@@ -61,3 +69,11 @@ class PodStartTimes:
             if replaced and self.earliest[member] <= (seen := (seen_running or {}).get(pod.uid, now)):
                 self.latest[member] = seen
         return True
+
+
+def _exits(pod: MemberPod) -> list[KubeObject]:
+    return [end for when in ("state", "lastState") if (end := dig(pod.status, f"{when}.terminated"))]
+
+
+def _container_ids(pod: MemberPod) -> set[str]:
+    return {"", *(one.get("containerID", "") for one in (pod.status, *_exits(pod)))}
