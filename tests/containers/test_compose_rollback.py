@@ -323,3 +323,23 @@ def test_plan_warns_of_what_an_oom_kill_can_change(corner: Sandbox) -> None:
             write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 1s}}", RECOVERS)
             _, _, warnings = corner.command("plan")
             assert ("IP address" in warnings, "tmpfs" in warnings) == (warns, warns), warnings
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(("interval", "verify"), [("9s", ", verify: [answers]"), ("25s", ""), ("2s", ", verify: [answers]")])
+def test_a_bystander_that_the_fault_broke_is_dirty(corner: Sandbox, engine: PrivateEngine, interval: str, verify: str) -> None:
+    """It stops serving for good when it loses its peer, and Docker notices that only after the rollback's time limit."""
+    check = f"healthcheck: {{test: [CMD, busybox, test, '!', -e, /sick], interval: {interval}, retries: 2}}"
+    script = "sleep 4; while timeout 2 wget -qO- a:8080/hostname; do sleep 0.3; done; touch /sick; killall httpd"
+    stack = f"services: {{a: {shell_service('true')}, b: {shell_service(script, check)}}}"
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), stack):
+        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 5s}", RECOVERS.replace("20s", "2s"))
+        file = corner.folder / "chaos-scenarios.yaml"
+        file.write_text(file.read_text().replace("{within: 20s}", f"{{within: 3s{verify}}}"))
+        wait_for(
+            lambda: engine.inspect("staging-b-1")["State"]["Health"]["Status"] == "healthy", within=60, what="b is healthy"
+        )
+        run = corner.run("trial")
+        assert run.ended(within=180) == 3, run.said()
+        engine.shell("staging-b-1", "rm /sick; httpd -p 8080 -h /etc")
+        wait_for(lambda: not corner.alive(), within=180, what="the watchdog exits")

@@ -57,10 +57,14 @@ def final_read_end(record: Record) -> int:
 
 
 def observation_end(record: Record) -> int:
-    """Return the time at which the workloads' final read or the teardown began, or else that of the last journal entry."""
+    """Return the time at which the workloads' final read or the teardown began, or else that of the last journal entry.
+
+    A wait for health checks beyond the rollback's time limit does not count either.
+    """
     ends = [span.start for span in phase_spans(record) if span.phase == "teardown"]
     ends += [entry.t for entry, _ in record.of(ev.TeardownIntended)]
     ends += [entry.t for entry, _ in record.of(ev.FinalReadStarted)]
+    ends += [entry.t for entry, event in record.of(ev.ProblemNoted) if event.ends_observation is True]
     last = record.entries[-1].t if record.entries else 0
     return min(ends, default=last)
 

@@ -379,8 +379,10 @@ class Engine:
         await self._check_members()
         if isinstance(self._environment, HasHealthChecks) and not self._state.abort and not self._state.deploys:
             await self._await_verified_indicators(until)
-            if self._clock.monotonic_ns() < until:  # otherwise, the wait would give late indicators more time
-                await self._environment.wait_for_health_checks()
+            if self._clock.monotonic_ns() >= until:  # the wait must not give late indicators more time
+                message = f"the indicators did not recover within {within}"
+                self.emit(ev.ProblemNoted(where="rollback", message=message, ends_observation=True))
+            await self._environment.wait_for_health_checks()
         while True:
             await self._await_verified_indicators(until)
             after, differences = await self._compare_with_fingerprint()
@@ -395,9 +397,18 @@ class Engine:
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
         if not self._state.deploys and not differences:
-            for role, message in (await describe_moved_roles(self._environment, self._executor.first_holders)).items():
-                self.emit(ev.ProblemNoted(where=f"role {role}", message=message))
+            await self._note_lasting_effects()
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
+
+    async def _note_lasting_effects(self) -> None:
+        """Report how a persistent system still differs from before, although its faults are rolled back."""
+        for role, message in (await describe_moved_roles(self._environment, self._executor.first_holders)).items():
+            self.emit(ev.ProblemNoted(where=f"role {role}", message=message))
+        scenario = self._plan.scenario
+        for name in dict.fromkeys((*scenario.steady_state.indicators, *scenario.rollback.verify)):
+            if self._collector.started and self._collector.live_indicators.last(name).state == "bad":
+                message = "it is still bad although the faults are rolled back, so your system may need a repair"
+                self.emit(ev.ProblemNoted(where=f"indicator {name}", message=message))
 
     async def _start_exited_members(self) -> None:
         """Start the members that exited as the scenario allows, and restore sidecars. The verification reports any failure."""

@@ -409,6 +409,7 @@ class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     """The tool, a plug-in or a service had a problem, and the run continued. If something outside the run changed the system,
     ``outside_at`` is the time at which that was noticed, and the run cannot pass. If a revert had to replace a working
     member or erase its data, ``replaced_at`` is the time of that, and later failures are inconclusive.
+    With ``ends_observation``, the run only waits for health checks from now on, and later samples are not evaluated.
     """
 
     where: str
@@ -416,6 +417,7 @@ class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     outside_at: int | UnsetType = UNSET
     replaced_at: int | UnsetType = UNSET
     erased: bool | UnsetType = UNSET
+    ends_observation: bool | UnsetType = UNSET
 
 
 STALL_CHECK_NS: Final = 100 * 10**6

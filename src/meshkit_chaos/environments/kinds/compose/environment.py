@@ -450,7 +450,7 @@ class ComposeEnvironment:
             name, limit = self._limits.changed_outside.pop()
             self._incidents.note(name, f"got the limit {limit:.12g} from outside the run, and the revert replaced that limit")
         for name in self._unchecked:
-            self._incidents.note(name, "is not marked as healthy until Docker's next health check passes")
+            self._incidents.note(name, "may be unhealthy, which only Docker's next health check will show")
         self._warnings, self._unchecked, self._links.relays = [], [], {}
         return [*self._incidents.take(), *notes]
 

@@ -13,17 +13,18 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
 _POLL_INTERVAL_S: Final = 0.5
+_MAX_AWAITED_INTERVAL_NS: Final = 60 * 10**9
 _MIN_TIMEOUT_S: Final = 120
 """With Docker's defaults, a container becomes unhealthy after three checks, 30 s apart."""
 
 
 def find_unchecked(containers: Mapping[str, Container], names: Collection[str]) -> list[str]:
-    """Return those of the named containers whose health Docker has not determined since they were resumed or started."""
+    """Return those of the named containers whose health Docker has not determined since a resume, a start or a failed check."""
     running = ((name, one) for name, one in containers.items() if name in names and one.up and not one.paused)
     return [
         name
         for name, one in running
-        if one.health == "starting" or (one.health == "unhealthy" and not one.facts["State"]["Health"]["FailingStreak"])
+        if one.health == "starting" or (one.health == "unhealthy") != bool(_health(one).get("FailingStreak"))
     ]
 
 
@@ -42,11 +43,16 @@ async def wait_until_checked(containers: ProjectContainers, names: Collection[st
 
 def _health(container: Container) -> Mapping[str, Any]:
     """Return the health details of a container that Docker is checking, or else an empty mapping."""
-    return (container.facts["State"].get("Health") or {}) if container.up and not container.paused else {}
+    if not container.up or container.paused or not (health := container.facts["State"].get("Health")):
+        return {}
+    return {**health, "Interval": (container.facts["Config"].get("Healthcheck") or {}).get("Interval", 0)}
 
 
 def _is_undecided(health: Mapping[str, Any], first: Mapping[str, Any]) -> bool:
     """Return whether further checks may change a status. Failures up to the ``first`` status may be due to the fault."""
     if health.get("Status") == "unhealthy":
         return bool(health["FailingStreak"] == first["FailingStreak"])
-    return health.get("Status") == "starting" or bool(health.get("FailingStreak"))
+    if health.get("Status") == "starting" or health.get("FailingStreak"):
+        return True
+    # The last check may have passed before the fault broke the container.
+    return bool(health) and health["Log"] == first["Log"] and health["Interval"] <= _MAX_AWAITED_INTERVAL_NS
