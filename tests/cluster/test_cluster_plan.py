@@ -8,7 +8,7 @@ import os
 
 import pytest
 from cluster_access import eventually
-from echo_system import HELPER, EchoSystem, budget, container, service, step, workload
+from echo_system import HELPER, RESTRICTED, EchoSystem, budget, container, service, step, workload
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import build_pod_selector
@@ -157,3 +157,14 @@ def test_a_service_that_prefers_some_pods_is_named(namespace):
         assert setting in str(DRIVER.find_plan_warnings([system.plan]))
     with system.claimed():
         assert [one.where for one in system.environment.take_incidents()] == ["Service echo"]
+
+
+@nightly
+def test_a_dependency_that_is_no_target_needs_no_process_helper(namespace):
+    """Only the dependency, which was there before the policy, violates Pod Security."""
+    system = EchoSystem(
+        namespace, workload(container(securityContext=RESTRICTED), replicas=1), workload(name="old", replicas=1)
+    )
+    system.describe(step("pause"), dependencies=[{"name": "store", "statefulset": "old"}])
+    namespace.kubectl("label", "namespace", namespace.name, "pod-security.kubernetes.io/enforce=restricted")
+    assert system.run("run") == 0, system.output

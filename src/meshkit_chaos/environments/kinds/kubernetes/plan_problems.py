@@ -70,8 +70,10 @@ async def find_plan_problems(
         reasons += _find_chaos_mesh_gaps(plan, pods.values(), services or ())
     if ClusterNeed.SERVICE in needs and services is not None:
         reasons += _find_unknown_services(plan, mesh, services)
-    for pod in {mesh.group_of(member): pod for member, pod in pods.items() if pod.running}.values():
-        reasons += [reason async for reason in _try_admission(api, mesh, pod, needs)]
+    targeted = {mesh.group_of(member) for step in steps for member in possible_targets(step, plan, pods)}
+    for group, pod in {mesh.group_of(member): pod for member, pod in pods.items() if pod.running}.items():
+        relevant = needs if group in targeted else {ClusterNeed.NETWORK_HELPER}.intersection(needs)  # peers get rules too
+        reasons += [reason async for reason in _try_admission(api, mesh, pod, relevant)]
     faults = list(dict.fromkeys(step.fault for step in steps))
     untried = starting and not any(has_run_image(pod, mesh.helper_image) for pod in pods.values())
     if ClusterNeed.IMAGE_CHECK in needs and not reasons and (untried or QDISCS_BY_FAULT.keys() & faults):
