@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from echo_system import EchoSystem, budget, workload
+from cluster_access import eventually
+from echo_system import EchoSystem, budget, step, workload
+
+from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 nightly = pytest.mark.nightly
@@ -62,3 +65,27 @@ def test_targets_are_chosen_by_placement(namespace, target):
     assert system.run("run") == 0, system.output
     assert (system.events("echo-0"), system.events("far-0")) == (["start"], ["start", "start"])
     assert "ephemeralContainers" not in namespace.get("pod", "echo-0")["spec"]
+
+
+@nightly
+@pytest.mark.usefixtures("whole_cluster")
+def test_plan_names_a_pod_that_could_not_return(namespace):
+    """The node is tainted or cordoned, or the StatefulSet waits to be updated."""
+    system = EchoSystem(namespace, workload(replicas=1, nodeName="n1")).describe(step("drain-node"))
+
+    def warnings():
+        return str(DRIVER.find_plan_warnings([system.plan]))
+
+    assert "replaces pod" not in warnings()
+    assert "unfinished update" not in warnings()
+    for change, undo, text in (
+        ("taint node n1 repair:NoSchedule", "taint node n1 repair-", "n1 has the taint repair"),
+        ("cordon n1", "uncordon n1", "n1 is cordoned"),
+    ):
+        namespace.kubectl(*change.split())
+        found = warnings()
+        namespace.kubectl(*undo.split())
+        assert text in found
+    update = "spec: {updateStrategy: {type: OnDelete, rollingUpdate: null}, template: {metadata: {labels: {new: one}}}}"
+    namespace.kubectl("patch", "statefulset", "echo", "--patch", update)
+    eventually(lambda: "unfinished update" in warnings(), what=warnings)

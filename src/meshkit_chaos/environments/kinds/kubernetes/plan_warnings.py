@@ -19,6 +19,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 )
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, format_label_selector
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import LIMITED_RESOURCE, list_if_allowed, possible_targets
+from meshkit_chaos.environments.kinds.kubernetes.replacement_risks import find_replacement_risks
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
 from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses, find_routing_preference
 from meshkit_chaos.faults import CATALOGUE
@@ -60,11 +61,7 @@ async def find_pod_warnings(
                 f"pod {pod.name} has {count} ephemeral containers (more than {MAX_EPHEMERAL_CONTAINERS}), and each crash adds "
                 "one: replace the pod to remove them"
             )
-    for plan in plans:
-        for step in fault_steps(plan.scenario.steps):
-            members = {name: pod for name, pod in pods.items() if name in plan.capabilities.members}
-            for pod in (members if CATALOGUE[step.fault].drains else possible_targets(step, plan, pods)).values():
-                warnings += (f"{plan.scenario.id}: {line}" for line in _warn_about_step(step, pod, mesh))
+    warnings += await _warn_about_steps(api, mesh, pods, plans)
     actions = {one for plan in plans for step in fault_steps(plan.scenario.steps) for one in CATALOGUE[step.fault].pulls}
     if actions & {"stop", "drain-node"}:
         warnings += await _warn_about_budgets(api, mesh, pods)
@@ -79,6 +76,21 @@ async def find_pod_warnings(
         )
     warnings += (f"{where}: {text}" for where, text in (await find_partly_probed_services(api, mesh, plans)).items())
     return list(dict.fromkeys([*warnings, *await _warn_about_services(api, mesh, plans, shapes="shape" in actions)]))
+
+
+async def _warn_about_steps(
+    api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod], plans: Sequence[Plan]
+) -> list[str]:
+    warnings: list[str] = []
+    replaceable: dict[str, MemberPod] = {}
+    for plan in plans:
+        members = {name: pod for name, pod in pods.items() if name in plan.capabilities.members}
+        for step in fault_steps(plan.scenario.steps):
+            targets = members if CATALOGUE[step.fault].drains else possible_targets(step, plan, pods)
+            replaceable |= targets if _replaces_pods(step) or step.fault in LIMITED_RESOURCE else {}
+            for pod in targets.values():
+                warnings += (f"{plan.scenario.id}: {line}" for line in _warn_about_step(step, pod, mesh))
+    return warnings + await find_replacement_risks(api, mesh, replaceable.values())
 
 
 def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) -> Iterator[str]:

@@ -17,6 +17,7 @@ from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import Nam
 from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import PodIncidents
 from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.logs import logger
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 from meshkit_chaos.slo import Duration
 
@@ -87,6 +88,8 @@ class ActionContext:
         began = SystemClock().monotonic_ns()
         await self.api.delete(pod.path, uid=pod.uid)
         self.incidents.note_replacement(pod, reason, at=began)
+        emptied = f" and emptying its volumes {', '.join(pod.temporary_volumes)}" if pod.temporary_volumes else ""
+        logger.warning(f"replacing pod {pod.name}{emptied}, because {reason}")  # `recover` writes no report
         async with fail_after(self.stop_within, f"pod {pod.name} was not deleted"):
             await self.api.wait_for_object(PODS.path(self.namespace), pod.name, lambda now: dig(now, "metadata.uid") != pod.uid)
 

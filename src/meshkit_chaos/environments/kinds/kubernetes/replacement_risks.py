@@ -1,0 +1,41 @@
+"""Warns about pods that would not come back as they were if a fault or its revert deleted them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NODES, WORKLOADS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.plan_problems import list_if_allowed
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
+
+
+async def find_replacement_risks(api: KubeApi, mesh: KubernetesSettings, pods: Collection[MemberPod]) -> list[str]:
+    """Return a warning for each of these pods whose node takes no new pod, or whose template has changed."""
+    if not pods:
+        return []
+    nodes, warnings = await list_if_allowed(api, NODES.path()), []
+    if nodes is None:
+        warnings.append("this user may not list nodes: if a member's node is cordoned, its replaced pod may stay Pending")
+    for pod in pods:
+        for reason in (one for node in nodes or () if name_of(node) == pod.node for one in _find_obstacles(node, pod)):
+            warnings.append(
+                f"the node {pod.node} {reason}: if the run replaces pod {pod.name}, the new pod cannot return there, and stays "
+                "Pending if no other node fits"
+            )
+    for group in (group for group in mesh.groups if group.kind == "statefulset"):
+        status = dig(await api.find(WORKLOADS[group.kind].path(mesh.namespace, group.workload)), "status", {})
+        if status.get("updatedReplicas", 0) < status.get("replicas", 0):
+            warnings.append(f"{group.label} has an unfinished update, so a pod that the run replaces may get the new template")
+    return warnings
+
+
+def _find_obstacles(node: KubeObject, pod: MemberPod) -> Iterator[str]:
+    if dig(node, "spec.unschedulable"):
+        yield "is cordoned"
+        return
+    tolerated = {one.get("key", "") for one in dig(pod.raw, "spec.tolerations", ())}
+    for taint in dig(node, "spec.taints", ()):
+        if taint["effect"] == "NoSchedule" and tolerated.isdisjoint({"", taint["key"]}):
+            yield f"has the taint {taint['key']}"
