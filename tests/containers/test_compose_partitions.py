@@ -161,9 +161,12 @@ def test_everyone_includes_one_off_containers(corner: Sandbox, engine: PrivateEn
 @pytest.mark.nightly
 @pytest.mark.usefixtures("engine")
 def test_the_only_member_can_be_cut_off_from_unlisted_services(corner):
-    """The member serves a file only while it reaches its store."""
+    """The member serves a file only while it reaches its store. A service without a network needs no rules."""
+    offline = f"backup: {shell_service('true', 'network_mode: none')}"
     loop = "while sleep 0.2; do timeout 1 wget -qO- store:8080/hostname && touch /etc/ok || rm -f /etc/ok; done"
-    write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {shell_service(loop)}, store: {shell_service('true')}}}")
+    write_project(
+        corner.folder, mesh_of("[a]"), f"services: {{a: {shell_service(loop)}, store: {shell_service('true')}, {offline}}}"
+    )
     step = "{fault: partition, target: {names: [a]}, with: {links: everyone}, hold: 6s}"
     probe = "  stored: {probe: {http: {url: 'http://a:8080/ok'}, timeout: 1s}}"
     write_scenario(corner.folder, step, "{stay: stored, during: hold, tolerate: 1s}", more=probe)

@@ -258,11 +258,13 @@ class ContainerLinks:
         """Return the running containers, and the addresses of all containers.
 
         Containers without their own network namespace are left out, because rules there would affect the host or another one.
+        So are unlisted services with ``network_mode: none``, which have no links.
         """
         found = {name: one for name, one in (await self._containers.all()).items() if not one.shared_network}
         self._addresses.remember(found)
         if any(map(_affects_unlisted, self._undo_records.all().values())):
             found = {name: one for name, one in (await self._containers.one_offs()).items() if not one.shared_network} | found
+        found = {name: one for name, one in found.items() if name in self._ports or set(one.networks) != {"none"}}
         self._host = self._host or tuple(sorted(await find_host_addresses(self._containers.engine)))
         up = {name: one for name, one in found.items() if one.up}
         owners = {address: name for name, one in up.items() for address in one.addresses}
