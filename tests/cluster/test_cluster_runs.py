@@ -153,3 +153,17 @@ def test_recovery_counts_from_a_start_that_crashes_at_once(namespace, fault):
     system = EchoSystem(namespace, workload(container(command=["sh", "-c", script, "-", *container()["command"]]), replicas=1))
     system.describe(step(fault), scenario={"objectives": [{"recover": "up", "within": "6s"}]})
     assert system.run("run") == 1, system.output
+
+
+@nightly
+@pytest.mark.parametrize(("fault", "limit", "code"), [("kill", "2s", 2), ("kill", "25s", 0), ("restart", "6s", 0)])
+def test_a_pre_stop_sleep_does_not_fail_a_crash(namespace, fault, limit, code):
+    """The dead member stays in the Service during the sleep, which a real crash would not run."""
+    single = service()
+    single["spec"]["ipFamilyPolicy"] = "SingleStack"
+    system = EchoSystem(namespace, workload(container(lifecycle={"preStop": {"sleep": {"seconds": 8}}})), single)
+    up = {"probe": {"http": {"url": THROUGH_SERVICE}, "every": "500ms", "timeout": "1s"}}
+    scenario = {"objectives": [{"converge": "up", "within": limit, "disturbance": "optional"}]}
+    system.describe(step(fault, "4s"), scenario=scenario, file={"indicators": {"up": up}}, lever_timeout="6s")
+    assert (system.run("run"), "preStop sleep" in system.output) == (code, fault == "kill"), system.output
+    assert "→ invalid" not in system.output

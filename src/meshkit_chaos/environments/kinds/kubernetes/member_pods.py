@@ -90,6 +90,11 @@ class MemberPod:
         return int(self.status.get("restartCount", 0))
 
     @property
+    def pre_stop_sleep_s(self) -> int:
+        """The length of a ``preStop`` hook of the type ``sleep``, which the kubelet runs even if the container is dead."""
+        return int(dig(self.spec, "lifecycle.preStop.sleep.seconds", 0))
+
+    @property
     def temporary_volumes(self) -> list[str]:
         """The volumes whose data survives a restart of the container, but not a replacement of the pod."""
         return [one["name"] for one in dig(self.raw, "spec.volumes", ()) if "emptyDir" in one or "ephemeral" in one]

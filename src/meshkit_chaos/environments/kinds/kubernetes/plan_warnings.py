@@ -19,6 +19,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 )
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, format_label_selector
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import LIMITED_RESOURCE, list_if_allowed, possible_targets
+from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import describe_delayed_kill
 from meshkit_chaos.environments.kinds.kubernetes.replacement_risks import find_replacement_risks
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
 from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses, find_routing_preference
@@ -111,6 +112,8 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         yield f"{step.fault} replaces the pod{when}{volumes and f', which empties its volumes {volumes}'}"
     if "drain-node" in actions:
         yield f"the pods that {step.fault} moves to other nodes stay there afterwards"
+    if mesh.helper_image and step.fault == "kill" and pod.pre_stop_sleep_s:
+        yield describe_delayed_kill(pod)
     if step.fault == "port-blocked":
         yield "a blocked port stays open to probes, workloads and pods that the environment file does not list"
     if step.parameters.get("links") == "everyone":

@@ -47,6 +47,13 @@ class PodIncidents:
         if emptied and not pod.ready and self._restart_failed(pod):
             self.note(where, "it had not recovered from its exit, and emptying its volumes may have repaired it", outside=True)
 
+    def note_delayed_kill(self, pod: MemberPod) -> None:
+        """Report that a kill is harsher than a real crash, so that the system is not blamed for the outage."""
+        where, message = f"pod {pod.name}", describe_delayed_kill(pod)
+        self._notes.setdefault(
+            (where, message), ProblemNoted(where=where, message=message, replaced_at=SystemClock().monotonic_ns())
+        )
+
     def _restart_failed(self, pod: MemberPod) -> bool:
         """Return whether a restarted container's last exit was its own, as opposed to a kill by a fault or by its limit."""
         last = next(reversed(_exits(pod.status)), None)
@@ -125,6 +132,13 @@ class PodIncidents:
                         self.note(f"pod {pod.name}", f"the kubelet reported: {event['message']}")
                 earlier = set(events)
             await asyncio.sleep(_CHECK_EVERY_S)
+
+
+def describe_delayed_kill(pod: MemberPod) -> str:
+    return (
+        f"holding the container {pod.container} down runs its preStop sleep, so the dead pod stays ready for up to "
+        f"{pod.pre_stop_sleep_s}s and a missed objective is inconclusive; use `restart` to measure a real crash"
+    )
 
 
 def _statuses(pod: MemberPod) -> list[KubeObject]:

@@ -52,8 +52,12 @@ class PodStopper:
             return
         self._scope.incidents.expect_exit(pod)
         if self._scope.mesh.helper_image:
+            if delayed := max_duration is not None and pod.pre_stop_sleep_s > 0:
+                self._scope.incidents.note_delayed_kill(pod)
             await self._processes.kill(member, pod, lambda: self._set_held(pod, held=True), stays_down=max_duration is not None)
             self._ending[member] = pod
+            if delayed:
+                await self._wait_until_exited(member, pod, stays_down=True)
             return
         await self._inject("crash", member, pod, {"action": "container-kill", "containerNames": [pod.container]})
         if max_duration is not None:
