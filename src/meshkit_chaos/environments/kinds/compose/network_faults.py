@@ -105,7 +105,8 @@ class ContainerLinks:
         for name, container in listed.items():
             may_relay = UNLISTED in ends and _is_partition(call) and container.up and container.shared_network == "host"
             if container.shared_network and (name in ends or may_relay):
-                raise EnvironmentProblem(describe_shared_network(name, container.shared_network))
+                hint = "" if name in ends else "list the services to cut off under `dependencies`, and name them in `peers`"
+                raise EnvironmentProblem(describe_shared_network(name, container.shared_network), hint=hint)
         self._require_known(ends)
         for name in call.policy.port_of if call.policy.port else ():
             if call.policy.port not in self._ports[name]:
