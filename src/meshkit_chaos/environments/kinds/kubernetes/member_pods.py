@@ -24,6 +24,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import Kuberne
 DOWN: Final = MemberState(up=False, paused=False)
 HELD_SUFFIX: Final = "#held-by-meshkit-chaos"
 """Makes an image name invalid, so that the kubelet neither starts the container nor contacts a registry."""
+SIGKILL_EXIT_CODE: Final = 137
 _SLOTS_FILE: Final = "slots.json"
 _OPERATORS: Final = {
     "In": "{key} in ({values})",
@@ -258,6 +259,11 @@ class WorkloadPods:
             with contextlib.suppress(OSError):  # faults are labelled by member, so a revert works without it
                 self._file.write_text(json.dumps(slots), encoding="utf-8")
         self._slots = slots
+
+
+def container_exits(status: KubeObject) -> list[KubeObject]:
+    """Return the exits that a container's status records, oldest first."""
+    return [end for when in ("lastState", "state") if (end := dig(status, f"{when}.terminated"))]
 
 
 def default_container(workload: KubeObject) -> str:

@@ -11,12 +11,11 @@ from msgspec import UNSET
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import EVENTS, KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import SIGKILL_EXIT_CODE, MemberPod, WorkloadPods, container_exits
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.run_journal.events import ProblemNoted
 
 _CHECK_EVERY_S: Final = 1
-_SIGKILL_EXIT_CODE: Final = 137
 
 
 class PodIncidents:
@@ -56,10 +55,10 @@ class PodIncidents:
 
     def _restart_failed(self, pod: MemberPod) -> bool:
         """Return whether a restarted container's last exit was its own, as opposed to a kill by a fault or by its limit."""
-        last = next(reversed(_exits(pod.status)), None)
+        last = next(reversed(container_exits(pod.status)), None)
         if last is None or not pod.restarts or last.get("containerID") in self._own_exits:
             return False
-        return last.get("reason") not in {"OOMKilled", "StartError"} and last["exitCode"] != _SIGKILL_EXIT_CODE
+        return last.get("reason") not in {"OOMKilled", "StartError"} and last["exitCode"] != SIGKILL_EXIT_CODE
 
     def expect_exit(self, pod: MemberPod) -> None:
         """Record that a fault ends a member's container on purpose."""
@@ -86,7 +85,7 @@ class PodIncidents:
         """Check the pods as they were last fetched, which a run does at least once a second."""
         for member, pod in self._pods.last.items():
             self._nodes[member] = pod.node
-            self._explained.update(end.get("containerID", "") for status in _statuses(pod) for end in _exits(status))
+            self._explained.update(end.get("containerID", "") for status in _statuses(pod) for end in container_exits(status))
         self._pods.grown.clear()
         while True:
             for workload in self._pods.grown:
@@ -110,7 +109,7 @@ class PodIncidents:
             return
         for status in _statuses(pod):
             where = f"pod {pod.name}, container {status['name']}"
-            exits = [end for end in _exits(status) if end.get("containerID", "") not in self._own_exits]
+            exits = [end for end in container_exits(status) if end.get("containerID", "") not in self._own_exits]
             for end in (end for end in exits if end.get("containerID", "") not in self._explained):
                 self._explained.add(end.get("containerID", ""))
                 self._crashes.add(end.get("containerID", ""))
@@ -145,7 +144,3 @@ def _statuses(pod: MemberPod) -> list[KubeObject]:
     """Return the statuses of a pod's containers, and of the init containers that were restarted."""
     restarted = (one for one in dig(pod.raw, "status.initContainerStatuses", ()) if one.get("restartCount"))
     return [*dig(pod.raw, "status.containerStatuses", ()), *restarted]
-
-
-def _exits(status: KubeObject) -> list[KubeObject]:
-    return [end for when in ("lastState", "state") if (end := dig(status, f"{when}.terminated"))]

@@ -7,8 +7,8 @@ from datetime import datetime
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, container_exits
 
 _SECOND: Final = 10**9
 _MAX_REPORT_DELAY_NS: Final = 3 * _SECOND
@@ -56,7 +56,7 @@ class PodStartTimes:
         states += [entry.get("lastState", {}) for entry in containers] if replaced else []
         started = [state[name] for state in states for name in ("running", "terminated") if name in state]
         if (earlier := self._earlier_containers.get(member)) is not None:  # a container may crash before it is seen running
-            started += [end for end in _exits(pod) if end.get("containerID", "") not in earlier]
+            started += [end for end in container_exits(pod.status) if end.get("containerID", "") not in earlier]
         if not started:
             return False
         self._earlier_containers.pop(member, None)
@@ -71,9 +71,5 @@ class PodStartTimes:
         return True
 
 
-def _exits(pod: MemberPod) -> list[KubeObject]:
-    return [end for when in ("state", "lastState") if (end := dig(pod.status, f"{when}.terminated"))]
-
-
 def _container_ids(pod: MemberPod) -> set[str]:
-    return {"", *(one.get("containerID", "") for one in (pod.status, *_exits(pod)))}
+    return {"", *(one.get("containerID", "") for one in (pod.status, *container_exits(pod.status)))}

@@ -24,11 +24,10 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import 
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import skip_backoff
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, PODS, WORKLOADS, KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import HELD_SUFFIX, MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import HELD_SUFFIX, SIGKILL_EXIT_CODE, MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
-_SIGKILL_EXIT_CODE: Final = 137
 _REPLICAS_NOTE: Final = "replicas"
 """The key of the undo record, on the Lease, for a StatefulSet that was scaled down by one. It reads ``name=3``."""
 
@@ -63,9 +62,9 @@ class PodStopper:
         if max_duration is not None:
             await self._keep_down(member, pod, max_duration)
         await self._wait_until_exited(member, pod, stays_down=max_duration is not None)
-        if (status := find_exit_code(self._scope.pods.last.get(member), earlier=pod)) not in {None, _SIGKILL_EXIT_CODE}:
+        if (status := find_exit_code(self._scope.pods.last.get(member), earlier=pod)) not in {None, SIGKILL_EXIT_CODE}:
             raise EnvironmentProblem(
-                f"{member} exited with code {status}, not by SIGKILL ({_SIGKILL_EXIT_CODE}), so it did not crash"
+                f"{member} exited with code {status}, not by SIGKILL ({SIGKILL_EXIT_CODE}), so it did not crash"
             )
 
     async def stop(self, member: str, *, max_duration: Duration | None) -> None:
