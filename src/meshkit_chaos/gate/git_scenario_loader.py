@@ -29,7 +29,7 @@ from meshkit_chaos.git import git_output, read_committed_file
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.scenario_renames import related_ids
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.model import ScenarioFile
+from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 
 _DEFAULT_NAME: Final = "chaos-scenarios.yaml"
 _SUFFIXES: Final = tuple(f":(top,icase)*.{suffix}" for suffix in ("yaml", "yml", "json"))
@@ -59,6 +59,7 @@ class GitScenarios:
         self._policy, self._ref, self._commit, self._folder = policy, ref, commit, Path(policy.folder)
         self._source = cache(self._find_limit_source)
         self._loaded = cache(self._load_scenario_files)
+        self._isolated: dict[tuple[str, str, str], ScenarioFile | None] = {}
         self._versions = EnvironmentVersions()
         self._environment = self._versions.load
         self._restores = cache(lambda: RestorePlanner(commit, self._scenarios_at(commit), self._environment))
@@ -166,7 +167,21 @@ class GitScenarios:
         own = found.commit == self._commit and found.commit not in refs  # a scenario that the build added
         where = f"at {'the build' if own else refs.get(found.commit, source.ref)}, {found.commit[:12]}"
         scripts = self._required_scripts(recorded, used, found) if recorded.scripts else {}
-        return CommittedScenario(where=where, scenario=found.scenario, environment=environment, scripts=scripts)
+        required = self._scenario_in(found, used)
+        return CommittedScenario(where=where, scenario=required, environment=environment, scripts=scripts)
+
+    def _scenario_in(self, defined: DefinedScenario, environment: EnvironmentDescription | None) -> Scenario:
+        """Return a scenario as a run in this environment reads it: isolated networks change the default ``need`` of a probe."""
+        from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
+
+        if environment is None or not environment.network:
+            return defined.scenario
+        key = (defined.commit, defined.file, environment.path)
+        if key not in self._isolated:
+            data = read_committed_file(Path(), defined.commit, f"./{defined.file}") or b""
+            self._isolated[key] = load_scenarios(data, path=defined.file, environment=environment).value
+        scenarios = file.scenarios if (file := self._isolated[key]) else ()
+        return next((one for one in scenarios if one.id == defined.scenario.id), defined.scenario)
 
     def _required_scripts(
         self, recorded: RecordedScenarios, used: EnvironmentDescription | None, definition: DefinedScenario

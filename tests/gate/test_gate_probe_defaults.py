@@ -1,0 +1,59 @@
+"""The gate reads a probe's default ``need`` in the same way as the run did."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from real_repository import commit_and_push, start_repository
+
+from meshkit_chaos.gate.git_scenario_loader import GitScenarios
+from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.scenario_strictness import find_relaxations
+from meshkit_chaos.history.data_model import RecordedScenarios
+from meshkit_chaos.input_files import load_environment_file
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+
+ENVIRONMENT = """version: 1
+name: lab
+kind: process
+members: {count: 3, name: "node-${index}"}
+ports: [client]
+command: [sleep, "60"]
+ready: {tcp: {address: "${member.host}:${member.port.client}"}}
+"""
+SCENARIOS = """version: 1
+environment: mesh.yaml
+indicators:
+  served: {probe: {%s}}
+scenarios:
+  - id: a
+    title: A killed member is not missed
+    steady_state: {for: 2s, indicators: [served]}
+    steps: [{fault: kill, target: {count: 1}, hold: 5s}]
+    objectives: [{stay: served, during: hold}]
+"""
+
+
+@pytest.mark.parametrize("probe", ["http: {url: 'http://127.0.0.1:8080/'}", "tcp: {address: 'localhost:6379', expect: OK}"])
+@pytest.mark.parametrize(
+    ("network", "committed", "ran", "relaxed"),
+    [
+        ("network: isolated", "", "", False),
+        ("network: isolated", "", ", need: any", False),
+        ("network: isolated", ", need: all", "", True),
+        ("", "", "", False),
+        ("", "", ", need: any", True),
+    ],
+)
+def test_only_another_need_is_a_relaxation(tmp_path, monkeypatch, probe, network, committed, ran, relaxed):
+    """A loopback address leads to each member in isolated networks, and otherwise to one shared server."""
+    start_repository(tmp_path, monkeypatch)
+    file = "chaos-scenarios.yaml"
+    Path("mesh.yaml").write_text(ENVIRONMENT + network)
+    Path(file).write_text(SCENARIOS % (probe + committed))
+    sources = GitScenarios(Policy(path="chaos-gate.yaml", digest="", requirements=()), "origin/main", commit=commit_and_push())
+    environment = load_environment_file(Path("mesh.yaml"))
+    (actual,) = load_scenarios((SCENARIOS % (probe + ran)).encode(), path=file, environment=environment).value.scenarios
+    recorded = RecordedScenarios(file=file, scenarios={"a": actual}, environments={"a": environment})
+    assert bool(find_relaxations(sources.find_committed(recorded, "a", "main").scenario, actual)) == relaxed
