@@ -187,3 +187,13 @@ def test_the_namespace_defaults_to_that_of_the_context(tmp_path: Path, monkeypat
     )
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
     assert [default_namespace(load_context(name, os.environ)) for name in "ab"] == ["default", "shop"]
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+@pytest.mark.parametrize(
+    ("hook", "fault"), [({"sleep": {"seconds": 5}}, "restart"), ({"exec": {"command": ["drain"]}}, "kill")]
+)
+def test_the_service_scenario_runs_no_pre_stop_sleep(tmp_path: Path, replicas: int, hook: dict, fault: str) -> None:
+    """The kubelet runs a sleep hook when a killed container is held down."""
+    _, draft = generate(tmp_path, workload(WEB | {"lifecycle": {"preStop": hook}}, replicas=replicas), service("front"))
+    assert yaml.safe_load(draft.files[SCENARIOS])["scenarios"][-1]["steps"][0]["fault"] == fault

@@ -35,7 +35,7 @@ _SERVICE_SCENARIO: Final = """
     title: When one container is killed, {promise}
     steady_state: {{for: 2s, within: 60s, indicators: [all-up, service-up]}}
     steps:
-      - {{fault: kill, target: {{names: {names}, count: 1}}, hold: 20s}}
+      - {{fault: {fault}, target: {{names: {names}, count: 1}}{hold}}}
     objectives:
       - {objective}
 """
@@ -153,7 +153,14 @@ def _add_service_scenario(
             f"the Service recovers within {recover_s} seconds",
             f"{{recover: service-up, within: {recover_s}s}}",
         )
+    fault, hold = "kill", ", hold: 20s"
+    if dig(member.spec, "lifecycle.preStop.sleep.seconds"):  # `kill` would run this hook, but a real crash does not
+        fault, hold, promise = "restart", "", f"the Service recovers within {recover_s} seconds"
+        objective = f"{{converge: service-up, within: {recover_s}s, disturbance: optional}}"
+        objective += f"\n      - {{converge: all-up, within: {recover_s}s}}"
     indicator = _SERVICE_INDICATOR.format(check=check, service=name_of(service))
-    scenario = _SERVICE_SCENARIO.format(promise=promise, objective=objective, names=format_flow(member.member_names))
+    scenario = _SERVICE_SCENARIO.format(
+        fault=fault, hold=hold, promise=promise, objective=objective, names=format_flow(member.member_names)
+    )
     draft.files[SCENARIOS] = draft.files[SCENARIOS].replace("\nscenarios:", f"{indicator}\nscenarios:") + scenario
     draft.notes.append(f"the scenario service-survives-crash probes {address} from a client pod")
