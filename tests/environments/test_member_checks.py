@@ -8,11 +8,14 @@ import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
+import httpx2
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from virtual_runs import parse_test_environment
 
-from meshkit_chaos.environments.http_tcp_command_checks import run_check
+from meshkit_chaos.environments.http_tcp_command_checks import run_check, run_redacted_check
+from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 from meshkit_chaos.slo.json_path import value_at
@@ -344,3 +347,23 @@ def test_slow_dns_lookup_does_not_count_against_timeout(kind: str) -> None:
 
     with asyncio.Runner(loop_factory=SlowResolver) as runner:
         assert runner.run(work()).ok
+
+
+@pytest.mark.parametrize(
+    ("banner", "closes", "end"), [(5, True, "denied"), (500, True, "denied"), (500, False, "denied"), (4078, True, "z…")]
+)
+def test_an_error_after_a_long_banner_is_quoted(banner: int, closes: bool, end: str) -> None:
+    """The end of a response is shown only if it is complete, because half of a secret cannot be redacted."""
+
+    async def check() -> CheckResult:
+        serve = greet_and_respond(b"z" * banner + b"\r\n-ERR denied", closes=closes)
+        async with await asyncio.start_server(serve, "127.0.0.1") as server, httpx2.AsyncClient() as client:
+            probe = TcpCheck(address=f"127.0.0.1:{server.sockets[0].getsockname()[1]}", send="PING\r\n", expect="PONG")
+            secrets = Secrets.from_description(parse_test_environment())
+            return await run_redacted_check(
+                probe, values={}, secrets=secrets, may_run=frozenset(), client=client, timeout=SECOND
+            )
+
+    detail = asyncio.run(check()).detail
+    assert detail.endswith(end)
+    assert len(detail) <= 160

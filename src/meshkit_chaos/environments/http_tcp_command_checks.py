@@ -58,7 +58,9 @@ async def run_redacted_check(
     filled = map_check_strings(render_check(check, values), secrets.reveal)
     folder = _command_directory(filled, values.get("environment.dir", "")) if isinstance(filled, CommandCheck) else None
     result = await run_check(filled, client=client, timeout=timeout, marker=marker, reach=reach, folder=folder)
-    return CheckResult(result.ok, _to_single_line(secrets.redactor.text(result.detail)), result.value)
+    # A TCP server's error follows its banner. The end of a truncated response could be half of a secret, though.
+    keep_end = isinstance(check, TcpCheck) and not result.detail.endswith("…")
+    return CheckResult(result.ok, _to_single_line(secrets.redactor.text(result.detail), keep_end=keep_end), result.value)
 
 
 def reconnect_unless_member(check: Check) -> Check:
@@ -95,15 +97,17 @@ def command_result(program: str, status: int, output: str) -> CheckResult:
     return CheckResult(status == 0, f"{program!r} exited with code {status}" + (f": {last_line}" if last_line else ""))
 
 
-def _to_single_line(text: str) -> str:
+def _to_single_line(text: str, *, keep_end: bool) -> str:
     """Collapse text into one printable line of limited length."""
     line = " ".join("".join(char if char.isprintable() else " " for char in text).split())
-    return line if len(line) <= _MAX_DETAIL_LENGTH else line[: _MAX_DETAIL_LENGTH - 1] + "…"
+    end = line[-_MAX_DETAIL_LENGTH // 3 :] if keep_end else ""
+    return line if len(line) <= _MAX_DETAIL_LENGTH else f"{line[: _MAX_DETAIL_LENGTH - 1 - len(end)]}…{end}"
 
 
 def _excerpt(data: bytes | bytearray) -> str:
     """Decode the start of a response for use in a message."""
-    return data[:_MAX_QUOTED_BYTES].decode(errors="replace").strip() or "(empty)"
+    text = data[:_MAX_QUOTED_BYTES].decode(errors="replace").strip() or "(empty)"
+    return f"{text}…" if len(data) > _MAX_QUOTED_BYTES else text
 
 
 async def run_check(
