@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import signal
 from pathlib import Path
 
 import httpx2
 import pytest
-from virtual_runs import FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
+from virtual_runs import FinishedRun, Staged, on_nth_event, run_virtual, scenario_file_text, scenario_text
 
 from fake_machine import IDLE, FakeMachine, Load
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
@@ -148,3 +149,15 @@ def test_report_plots_machine_load(tmp_path: Path) -> None:
     assert [plot.name for plot in page.plots] == ["one-leader", *names]
     idle = run_under_load(tmp_path / "idle", IDLE, spell=ALWAYS, bad=NEVER)
     assert [plot.indicator for plot in machine_plots(idle.record)] == names[:1]
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
+def test_an_interruption_is_not_blamed_on_the_machine(tmp_path: Path, number: signal.Signals) -> None:
+    """The hint to use a less busy machine would not help."""
+    interrupt = on_nth_event(ev.FaultInjected, lambda _: signal.raise_signal(number))
+    staged = Staged(interfere=interrupt, machine=lambda clock: FakeMachine(clock, lambda _: BY_OTHERS))
+    text = scenario_file_text(scenario_text(steps="[{wait: 5s}, {fault: kill, target: {role: leader}, hold: 5s}]"))
+    ran = run_virtual(tmp_path / "run", text, staged=staged)
+    assert ran.verdict.verdict != "pass"
+    assert "short of" in ran.said(MACHINE_RESOURCES_ID)
+    assert not any("less busy" in one.hint for one in ran.verdict.findings)

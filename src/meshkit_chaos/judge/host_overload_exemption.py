@@ -73,6 +73,8 @@ def judge_machine_resources(record: Record, findings: Iterable[Finding]) -> Iter
     It is inconclusive if a shortage, or delays in the runner process, may explain undecided ``findings``.
     """
     rounds, periods = record.samples.rounds_of(MACHINE), find_shortages(record)
+    if record.first(ev.SignalReceived):  # an interrupted run has no pass on any machine
+        findings = [one for one in findings if EXCUSED in one.sentence]
     if not periods and (rounds or record.first(ev.RunnerStalled)) and (late := describe_lateness(record)):
         affected = format_list(one.id for one in findings if _may_be_affected(one) and _was_ever_known(record, one.indicator))
         if affected:
