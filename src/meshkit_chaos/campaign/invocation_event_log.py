@@ -5,6 +5,7 @@ Scenarios and runs are logged before they start, so that any that never ran can 
 
 from __future__ import annotations
 
+from itertools import pairwise
 from pathlib import Path
 from typing import Final
 
@@ -76,6 +77,11 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     named_files: str = ""
     directory: str = ""
     checkout: str = ""
+
+    @property
+    def env_option(self) -> str:
+        """The value of ``--env``, or "" if the invocation used the environment that its file names."""
+        return dict(pairwise(self.options or ())).get("--env", "")
 
 
 class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.announced"):

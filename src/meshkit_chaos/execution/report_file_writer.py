@@ -34,7 +34,11 @@ def build_report_renderers(results: Results, *, recover_command: str) -> dict[st
     def build_invocation_report() -> InvocationReport:
         """Collect the verdicts and the data of all runs that the HTML report needs."""
         return InvocationReport(
-            invocation=results.verdict, runs=build_run_reports(), file=results.started.file, recover=recover_command
+            invocation=results.verdict,
+            runs=build_run_reports(),
+            file=results.started.file,
+            env_option=results.started.env_option,
+            recover=recover_command,
         )
 
     def render_html() -> bytes:
@@ -46,7 +50,9 @@ def build_report_renderers(results: Results, *, recover_command: str) -> dict[st
     return {
         "verdict.json": lambda: encode_verdict(results.verdict),
         "junit.xml": lambda: junit_xml(results.verdict, durations=run_durations(build_run_reports())),
-        "summary.md": lambda: render_summary(results.verdict, file=results.started.file, recover=recover_command).encode(),
+        "summary.md": lambda: render_summary(
+            results.verdict, file=results.started.file, env_option=results.started.env_option, recover=recover_command
+        ).encode(),
         "report.html": render_html,
     }
 

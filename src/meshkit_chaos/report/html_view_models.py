@@ -206,7 +206,7 @@ def build_run_views(report: InvocationReport) -> tuple[RunView, ...]:
     return tuple(
         _build_run_view(
             records.get(run.run) or RunReport(verdict=run, record=Record(entries=())),
-            file=report.file,
+            command=format_repro_command(report.file, run, report.env_option),
             repeated=run_counts[run.scenario] > 1,
             expanded=run.verdict != "pass" or index < _EXPANDED_RUNS,
         )
@@ -214,7 +214,7 @@ def build_run_views(report: InvocationReport) -> tuple[RunView, ...]:
     )
 
 
-def _build_run_view(run: RunReport, *, file: str, repeated: bool, expanded: bool) -> RunView:
+def _build_run_view(run: RunReport, *, command: str, repeated: bool, expanded: bool) -> RunView:
     """Build one run's section of the HTML report. ``repeated``: its scenario has several runs."""
     verdict, record = run.verdict, run.record
     axis = build_time_axis(record)
@@ -240,7 +240,7 @@ def _build_run_view(run: RunReport, *, file: str, repeated: bool, expanded: bool
         events_note=note,
         damage=tuple(one_line(text) for text in record.damage),
         facts=_build_run_facts(run),
-        command=format_repro_command(file, verdict),
+        command=command,
     )
 
 

@@ -41,20 +41,25 @@ def render_summary(
     invocation: InvocationVerdict,
     *,
     file: str = "chaos-scenarios.yaml",
+    env_option: str = "",
     recover: str = "meshkit-chaos recover",
     budget: int = 60_000,
 ) -> str:
     """Render an invocation's results as Markdown of at most ``budget`` characters.
 
-    ``file`` is the scenario file to name in commands, and ``recover`` is the command that restores a dirty environment. Raises
-    ValueError if ``budget`` is below ``MIN_BUDGET``.
+    ``file`` and ``env_option`` are the files to name in commands, and ``recover`` is the command that restores a dirty
+    environment. Raises ValueError if ``budget`` is below ``MIN_BUDGET``.
     """
     if budget < MIN_BUDGET:
         raise ValueError(f"a budget of {budget} characters is too small for a summary; expected {MIN_BUDGET} or more")
     head = "\n".join(_header_lines(invocation, recover=recover))
     ordered = sorted(invocation.scenarios, key=lambda repetition: (URGENCY[repetition.verdict], not repetition.flaky))
     rows = [_table_row(repetition, _runs_of(invocation, repetition)) for repetition in ordered]
-    sections = [text for repetition in ordered if (text := _details_section(repetition, invocation=invocation, file=file))]
+    sections = [
+        text
+        for repetition in ordered
+        if (text := _details_section(repetition, invocation=invocation, file=file, env_option=env_option))
+    ]
     sections += (
         f"Note on {markdown_code(truncate(one_line(repetition.scenario), 80))}: {_escape_cell(problem, _MAX_SENTENCE_LENGTH)}"
         for repetition in ordered
@@ -151,7 +156,7 @@ def _escape_cell(text: str, width: int = _MAX_CELL_LENGTH) -> str:
     return escape_markdown(truncate(one_line(text), width))
 
 
-def _details_section(repetition: Repetition, *, invocation: InvocationVerdict, file: str) -> str:
+def _details_section(repetition: Repetition, *, invocation: InvocationVerdict, file: str, env_option: str) -> str:
     """Return the Markdown section with a scenario's runs and findings, or "" if it passed and is not flaky."""
     if repetition.verdict == "pass" and not repetition.flaky:
         return ""
@@ -175,15 +180,15 @@ def _details_section(repetition: Repetition, *, invocation: InvocationVerdict, f
     elif not runs:
         lines += ["", "**No run has a result.**"]
     for run in runs:
-        lines += ["", *_run_lines(run, file=file)]
+        lines += ["", *_run_lines(run, file=file, env_option=env_option)]
     return "\n".join(lines)
 
 
-def _run_lines(run: Verdict, *, file: str) -> Iterable[str]:
+def _run_lines(run: Verdict, *, file: str, env_option: str) -> Iterable[str]:
     """Yield the Markdown lines for one run: its verdict, its reproduction command, and its non-passing findings."""
     yield (
         f"Run {markdown_code(run.run)}: **{VERDICT_LABELS[run.verdict].lower()}**, {OUTCOME_LABELS[run.outcome]}, "
-        f"environment {run.environment}, {markdown_code(truncate(format_repro_command(file, run), 400))}"
+        f"environment {run.environment}, {markdown_code(truncate(format_repro_command(file, run, env_option), 400))}"
     )
     yield ""
     findings = counting_findings(run)

@@ -133,7 +133,12 @@ def _build_run_view(results: Results, record: Record, folder: str, verdict: Verd
     """Build the same view of one run that the HTML report shows."""
     del folder
     single = structs.replace(results.verdict, runs=(verdict,))
-    report = InvocationReport(invocation=single, runs=(build_run_report(record, verdict),), file=results.started.file)
+    report = InvocationReport(
+        invocation=single,
+        runs=(build_run_report(record, verdict),),
+        file=results.started.file,
+        env_option=results.started.env_option,
+    )
     return build_run_views(report)[0]
 
 
