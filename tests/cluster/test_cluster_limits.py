@@ -178,9 +178,10 @@ def test_the_outage_from_replacing_a_healthy_pod_is_no_failure(namespace):
 
 
 @nightly
-def test_a_member_that_only_its_new_pod_repairs_gives_no_pass(namespace):
-    """After its OOM kill, the member finds its own lock in an ``emptyDir`` volume and exits."""
-    member = container(command=["sh", "-c", 'mkdir /data/lock && exec "$@"', "-", *container()["command"]])
+@pytest.mark.parametrize("otherwise", ["exit 1", "exit 0", "{ sleep 2; exit 3; }", "sleep 999"])
+def test_a_member_that_only_its_new_pod_repairs_gives_no_pass(namespace, otherwise):
+    """After its OOM kill, the member finds its own lock in an ``emptyDir`` volume, and exits or hangs."""
+    member = container(command=["sh", "-c", f'mkdir /data/lock || {otherwise}; exec "$@"', "-", *container()["command"]])
     system = EchoSystem(namespace, workload(member, replicas=1)).describe(step("memory-pressure", "12s", left="16mb"))
     run = system.start("run", "--out", "out")
     system.wait_for_event("effect.observed")

@@ -114,6 +114,7 @@ class KubernetesEnvironment:
             action_timeout=description.lever_timeout,
             stop_within=description.stop_within,
             ready_within=description.ready.within if description.ready else description.stop_within,
+            wait_until_ready=self._wait_until_ready,
         )
         self._launcher = HelperLauncher(self.scope)
         self._levers = PodLevers(self.scope, self._launcher, {name: ports_of(spec) for name, spec in self._specs.items()})

@@ -35,15 +35,18 @@ class PodIncidents:
         at = SystemClock().monotonic_ns() if outside else UNSET
         self._notes.setdefault((where, message), ProblemNoted(where=where, message=message, outside_at=at))
 
-    def note_replacement(self, pod: MemberPod, reason: str, *, at: int) -> None:
-        """Report that a revert deleted a pod. The system is not to blame if the pod was serving, or if it lost data."""
+    def note_replacement(self, pod: MemberPod, reason: str, *, at: int, broken: bool) -> None:
+        """Report that a revert deleted a pod. The system is not to blame if the pod was serving, or if it lost data.
+
+        ``broken`` means that the container was running, but did not become ready.
+        """
         emptied = f" and emptied its volumes {', '.join(pod.temporary_volumes)}" if pod.temporary_volumes else ""
         where, message = f"pod {pod.name}", f"meshkit-chaos replaced it{emptied}, because {reason}"
         event = ProblemNoted(
             where=where, message=message, replaced_at=at if emptied or pod.ready else UNSET, erased=bool(emptied)
         )
         self._notes.setdefault((where, message), event)
-        if emptied and not pod.ready and self._restart_failed(pod):
+        if emptied and (broken or (not pod.ready and self.restart_failed(pod))):
             self.note(where, "it had not recovered from its exit, and emptying its volumes may have repaired it", outside=True)
 
     def note_delayed_kill(self, pod: MemberPod) -> None:
@@ -53,7 +56,7 @@ class PodIncidents:
             (where, message), ProblemNoted(where=where, message=message, replaced_at=SystemClock().monotonic_ns())
         )
 
-    def _restart_failed(self, pod: MemberPod) -> bool:
+    def restart_failed(self, pod: MemberPod) -> bool:
         """Return whether a restarted container's last exit was its own, as opposed to a kill by a fault or by its limit."""
         last = next(reversed(container_exits(pod.status)), None)
         if last is None or not pod.restarts or last.get("containerID") in self._own_exits:

@@ -22,6 +22,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import Kuberne
 from meshkit_chaos.slo import Duration
 
 LABEL_PREFIX: Final = "meshkit-chaos/"
+_READY_WITHIN: Final = Duration(5 * 10**9)
 T = TypeVar("T")
 
 
@@ -43,6 +44,8 @@ class ActionContext:
     action_timeout: Duration
     stop_within: Duration
     ready_within: Duration
+    wait_until_ready: Callable[[str, Duration], Awaitable[None]]
+    """Waits for a member's readiness probe and the environment's own check. Raises EnvironmentProblem after the timeout."""
 
     @property
     def namespace(self) -> str:
@@ -82,16 +85,31 @@ class ActionContext:
 
     async def replace_pod(self, pod: MemberPod, reason: str) -> None:
         """Delete a pod so that its workload creates a new one, and wait until it is gone. The report gives the ``reason``."""
+        began = SystemClock().monotonic_ns()
+        broken = bool(pod.temporary_volumes) and await self._fails_to_start(pod)
         for member in (member for member, one in self.pods.last.items() if one.uid == pod.uid):
             self.starts.record_stopping(member, pod)
         self.incidents.expect_deletion(pod)
-        began = SystemClock().monotonic_ns()
         await self.api.delete(pod.path, uid=pod.uid)
-        self.incidents.note_replacement(pod, reason, at=began)
+        self.incidents.note_replacement(pod, reason, at=began, broken=broken)
         emptied = f" and emptying its volumes {', '.join(pod.temporary_volumes)}" if pod.temporary_volumes else ""
         logger.warning(f"replacing pod {pod.name}{emptied}, because {reason}")  # `recover` writes no report
         async with fail_after(self.stop_within, f"pod {pod.name} was not deleted"):
             await self.api.wait_for_object(PODS.path(self.namespace), pod.name, lambda now: dig(now, "metadata.uid") != pod.uid)
+
+    async def _fails_to_start(self, pod: MemberPod) -> bool:
+        """Return whether a member's container runs, but then stays unready or exits by itself."""
+        member = next(
+            (name for name, one in self.pods.last.items() if (one.uid, one.container) == (pod.uid, pod.container)), ""
+        )
+        if not (member and pod.running):
+            return False
+        try:
+            await self.wait_until_ready(member, _READY_WITHIN)
+        except EnvironmentProblem:
+            now = self.pods.last.get(member)
+            return now is not None and ((now.identity == pod.identity and now.running) or self.incidents.restart_failed(now))
+        return False
 
     def explain_not_ready(self, member: str) -> str:
         """Return the reason why a member's pod is not ready."""
