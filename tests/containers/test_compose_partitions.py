@@ -160,14 +160,23 @@ def test_everyone_includes_one_off_containers(corner: Sandbox, engine: PrivateEn
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("engine")
-def test_the_only_member_can_be_cut_off_from_unlisted_services(corner):
+@pytest.mark.parametrize(
+    ("fault", "keys"),
+    [
+        ("partition, with: {links: everyone}", "scale: 1"),
+        ("partition, with: {links: everyone}", "scale: 2"),
+        ("packet-loss, with: {links: everyone, loss: 99%}", "read_only: true"),
+        ("dns-failure", "restart: always"),
+    ],
+)
+def test_the_only_member_can_be_cut_off_from_unlisted_services(corner, fault, keys):
     """The member serves a file only while it reaches its store. A service without a network needs no rules."""
-    offline = f"backup: {shell_service('true', 'network_mode: none')}"
+    offline = f"backup: {shell_service('true', 'network_mode: none', keys)}"
     loop = "while sleep 0.2; do timeout 1 wget -qO- store:8080/hostname && touch /etc/ok || rm -f /etc/ok; done"
     write_project(
         corner.folder, mesh_of("[a]"), f"services: {{a: {shell_service(loop)}, store: {shell_service('true')}, {offline}}}"
     )
-    step = "{fault: partition, target: {names: [a]}, with: {links: everyone}, hold: 6s}"
+    step = f"{{fault: {fault}, target: {{names: [a]}}, hold: 6s}}"
     probe = "  stored: {probe: {http: {url: 'http://a:8080/ok'}, timeout: 1s}}"
     write_scenario(corner.folder, step, "{stay: stored, during: hold, tolerate: 1s}", more=probe)
     run = corner.run("trial")
