@@ -46,6 +46,21 @@ CASES = {
         "r1:7001 r2:7001 r3:7001",
         "",
     ),
+    "side-services-with-the-servers-image": (
+        "etcd",
+        several("e", 2, "etcd")
+        | {
+            name: {"image": "etcd", "command": ["sh", "-c", script]}
+            for name, script in {
+                "e3": "/launch & sleep infinity",
+                "snapshot": "cp -r /src /out && sleep 3600",
+                "rotate": "while :; do rm /logs/* 2>&1; sleep 1d; done",
+                "logs": "touch /log; tail -F /log",
+            }.items()
+        },
+        "e1:2379 e2:2379 e3:2379",
+        "",
+    ),
     "one-image": ("patroni", PATRONI | {"lb": {"image": "patroni", "command": "haproxy"}}, "pg1:8008 pg2:8008", ""),
     "store-is-no-member": ("", PATRONI | several("etcd", 3, "bitnami/etcd"), "pg1:8008 pg2:8008", ""),
     "etcd-and-its-users": (

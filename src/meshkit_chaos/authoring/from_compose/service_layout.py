@@ -14,7 +14,9 @@ from meshkit_chaos.environments.kinds.compose.containers import to_member_name
 from meshkit_chaos.errors import UsageError
 
 _JOB_NAME: Final = re.compile(r"\b(init\w*|setup|creat(e|or)|migrat\w+|configure)\b")
-_ENDLESS: Final = re.compile(r"tail -[fF]|sleep (inf|\d{3})|while (true|:|sleep)")
+_ENDLESS: Final = re.compile(r"tail -[fF]|sleep (inf|\d{3}|\d+[hd])|while (true|:|sleep)")
+_ENDS_IDLE: Final = re.compile(r"(tail -[fF] \S+|sleep (inf\w*|\d{3,}|\d+[hd]))[;\s]*(done)?\s*$")
+_MAY_START_A_SERVER: Final = re.compile(r"\.sh|\./|(?<![&>])&(?![&>])|start|entrypoint|daemon|server")
 CREATES_REDIS_CLUSTER: Final = re.compile(
     r"--cluster\s+create|trib\S* create|cluster meet|_CLUSTER_CREATOR=(yes|true)", re.IGNORECASE
 )
@@ -70,7 +72,11 @@ def _is_helper(service: Service) -> bool:
     """Return whether a service only sets the system up or idles, although it may use the image of a server."""
     # A server can form the cluster too, from its start script or because of a variable.
     creates = re.search(r"--cluster\s+create", service.settings) and not re.search("(redis|valkey)-server ", service.settings)
-    return not started_server(service) and bool(_JOB_NAME.search(service.name) or creates or _ENDLESS.match(service.command))
+    command = service.command
+    idles = _ENDLESS.match(command) or (
+        server_of(service) and _ENDS_IDLE.search(command) and not _MAY_START_A_SERVER.search(command)
+    )
+    return not started_server(service) and bool(_JOB_NAME.search(service.name) or creates or idles)
 
 
 def _is_job(service: Service) -> bool:
