@@ -69,7 +69,7 @@ class EnvironmentStatus:
         dirty_note = f"; DIRTY{since}: {'; '.join(self.dirty)}" if self.dirty else ""
         run = f"; a run is using it: {self.open_run}" if self.open_run else ""
         if self.needs_recover:
-            run = f"; a run on it crashed: meshkit-chaos recover {self.id}"
+            run = f"; a run on it crashed or ended dirty: meshkit-chaos recover {self.id}"
         unknown_lines = [f"  {name} is {self.members[name]}" for name in self.unseen]
         return [
             f"{self.id}: {states or 'not deployed'}{dirty_note}{run}",

@@ -7,6 +7,7 @@ fail.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from msgspec import UNSET
 
@@ -22,6 +23,9 @@ def outcome_of(record: Record) -> OutcomeName:
     """Return the outcome in the journal's last entry, or ``crashed`` if that entry is not ``run.finished``."""
     last = record.entries[-1].event if record.entries else None
     return last.outcome if isinstance(last, ev.RunFinished) else "crashed"
+
+
+_MAY_EXIT_HINT: Final = "; if you expect this exit, for example after a failed health check, add `may_exit` to the step"
 
 
 def judge_outcome(record: Record) -> Finding:
@@ -143,7 +147,7 @@ def judge_deaths(record: Record) -> Iterator[Finding]:
             sentence=f"{event.member} {what}: {event.detail}",
             hint="run again when no deployment is in progress, or require a lease"
             if deployed
-            else f"see the log of {event.member}",
+            else f"see the log of {event.member}{'' if event.detail == ev.NOT_SUPERVISED else _MAY_EXIT_HINT}",
             evidence=(entry.seq,),
         )
 

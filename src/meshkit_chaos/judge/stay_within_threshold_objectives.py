@@ -134,7 +134,7 @@ def judge_stay(record: Record, objective: Objective, indicator: Indicator) -> Fi
         f"it is not known whether {indicator.name} stayed good during {objective.during}: that depends on exactly when an "
         "injection or revert took effect, which the runner could not measure precisely enough"
     )
-    hint = "run it again on a less busy machine, or use `always` to cover the injection too"
+    hint = "use `always`, which covers the injection too; if the machine was busy, another run may also decide it"
     return structs.replace(alternative, verdict="inconclusive", sentence=sentence, hint=hint)
 
 

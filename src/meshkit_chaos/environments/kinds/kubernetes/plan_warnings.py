@@ -66,8 +66,10 @@ async def find_pod_warnings(
     actions = {one for plan in plans for step in fault_steps(plan.scenario.steps) for one in CATALOGUE[step.fault].pulls}
     if actions & {"stop", "drain-node"}:
         warnings += await _warn_about_budgets(api, mesh, pods)
-    if any(step.fault == "rolling-restart" for plan in plans for step in fault_steps(plan.scenario.steps)):
-        warnings += await _warn_about_rollouts(api, mesh)
+    rolling = ((plan, step) for plan in plans for step in fault_steps(plan.scenario.steps) if step.fault == "rolling-restart")
+    warnings += await _warn_about_rollouts(
+        api, mesh, {name for plan, step in rolling for name in possible_targets(step, plan, pods)}
+    )
     if "drain-node" in actions and (spared := ", ".join(one.name for one in plans[0].environment.dependencies)):
         warnings.append(f"a drain does not evict dependencies: to test the loss of {spared} too, list them under `members`")
     if "shape" in actions and (shared := [name for name in pods if mesh.slot_of(name) != name]):
@@ -143,9 +145,9 @@ def _warn_about_limit(step: FaultStep, pod: MemberPod, resource: str) -> Iterato
         yield f"pod {pod.name} has restarted, so the kubelet may reject a lower memory limit: replace the pod first"
 
 
-async def _warn_about_rollouts(api: KubeApi, mesh: KubernetesSettings) -> list[str]:
+async def _warn_about_rollouts(api: KubeApi, mesh: KubernetesSettings, targets: set[str]) -> list[str]:
     warnings = []
-    for group in (group for group in mesh.groups if group.kind == "deployment"):
+    for group in (group for group in mesh.groups if group.kind == "deployment" and targets.intersection(group.members)):
         strategy = dig(await api.find(WORKLOADS[group.kind].path(mesh.namespace, group.workload)), "spec.strategy")
         allowed = str(dig(strategy, "rollingUpdate.maxUnavailable", "100%"))  # the strategy Recreate has none
         count = len(group.members) * int(allowed[:-1]) // 100 if allowed.endswith("%") else int(allowed)
