@@ -178,14 +178,15 @@ class Container:
 
 
 def find_detached_sidecars(owner: Container, containers: Mapping[str, Container]) -> list[str]:
-    """Return the containers that are still in a restarted container's old namespaces, or that exited without them."""
+    """Return the containers that are still in a restarted container's old namespaces, or that crashed without them."""
 
     def is_detached(sidecar: Container) -> bool:
         if sidecar.up:
             return True
+        if sidecar.exit_status == 0 and not sidecar.facts["State"]["Error"]:
+            return False  # a job that has completed must not run twice
         lost, ended = (datetime.fromisoformat(one.facts["State"]["FinishedAt"]) for one in (owner, sidecar))
-        # The Engine may record a crash before its cause. A job that completed just before the owner's exit stays completed.
-        return ended > (lost if sidecar.exit_status == 0 and not sidecar.facts["State"]["Error"] else lost - _SAME_EXIT)
+        return ended > lost - _SAME_EXIT  # the Engine may record a crash before its cause
 
     sidecars = {name: one for name, one in containers.items() if one.shares_a_namespace_of(owner)}
     return [name for name, one in sidecars.items() if owner.up and one.started_at < owner.started_at and is_detached(one)]

@@ -127,6 +127,9 @@ def describe_restart_risks(
             f"if Docker restarts {' or '.join(names)} while a member is down, that member can lose its IP address, and the run "
             "ends dirty; to prevent that, give each service an `ipv4_address`, or test a copy with `compose.files`"
         )
+    for member in members:
+        if names := [name for name, one in containers.items() if one.up and one.shares_a_namespace_of(containers[member])]:
+            yield f"a restart of {member} also restarts its sidecars, whose commands then run again: {', '.join(names)}"
     if names := list(filter(has_tmpfs, members)):
         yield f"a restart of {' or '.join(names)} empties its tmpfs mounts"
     if names := list(filter(has_changing_port, members)):
