@@ -128,3 +128,21 @@ def test_a_service_name_leads_to_every_running_replica(corner: Sandbox, fault: s
         write_scenario(corner.folder, step, "{stay: served, during: hold, tolerate: 3s}", more=probe)
         run = corner.run("trial")
         assert run.ended(within=180) == code, run.said()
+
+
+@pytest.mark.nightly
+def test_a_file_that_mounts_the_docker_socket_is_rejected_beside_its_stack(engine: PrivateEngine, corner: Sandbox) -> None:
+    """The hint works, and leaves the warnings."""
+    socket = engine.folder / "docker.sock"
+    agent = shell_service("true", f"volumes: ['{socket}:/docker:ro']")
+    text = f"name: staging\nservices: {{a: {shell_service('true')}, agent: {agent}}}"
+    with running_project(corner.folder, mesh_of("[a]"), text):
+        write_scenario(
+            corner.folder, "{fault: kill, target: {names: [a]}, hold: 3s}", "{recover: answers, within: 20s, settle: 1s}"
+        )
+        run = corner.run("trial")
+        assert (run.ended(within=180), f"shared: [{socket}]" in run.said()) == (2, True), run.said()
+        (corner.folder / "mesh.yaml").write_text(mesh_of("[a]").replace("yaml]", f"yaml], shared: [{socket}]"))
+        (corner.folder / "out").rename(corner.folder / "rejected")
+        run = corner.run("trial")
+        assert (run.ended(within=180), "staging-agent-1 mounts the Docker socket" in run.said()) == (0, True), run.said()

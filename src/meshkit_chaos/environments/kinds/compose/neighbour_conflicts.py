@@ -34,6 +34,10 @@ async def list_running_containers(engine: DockerEngine) -> list[Container]:
     return [Container(facts) for facts in found if facts is not None]
 
 
+def is_part_of_a_run(container: Container) -> bool:
+    return bool((project := container.labels.get(PROJECT_LABEL)) and _RUN_PROJECT.fullmatch(project))
+
+
 def find_host_name_conflicts(model: ComposeModel, running: Sequence[Container]) -> Iterator[EnvironmentProblem]:
     """Yield a problem if a running container already uses a service's host name in an external network.
 
@@ -62,7 +66,9 @@ def find_port_conflicts(
     owners = _port_owners(running)
     for port, reason in sorted(needed.items()):
         if (owner := owners.get(port)) is not None or (local and _is_listening(port)):
-            user, alternative = (f"the container {owner.name}", _test_in_place(owner.labels)) if owner else ("a program", "")
+            user, alternative = (
+                (f"the container {owner.name}", suggest_testing_in_place(owner.labels)) if owner else ("a program", "")
+            )
             yield EnvironmentProblem(
                 f"{reason}, so a run needs port {port} of the host, but {user} "
                 "is using that port and would get the run's traffic",
@@ -128,7 +134,7 @@ def _is_listening(port: int) -> bool:
     return False
 
 
-def _test_in_place(labels: Mapping[str, str]) -> str:
+def suggest_testing_in_place(labels: Mapping[str, str]) -> str:
     return (
         f"; to test that stack itself, use `compose: {{project: {labels[PROJECT_LABEL]}}}`" if PROJECT_LABEL in labels else ""
     )
@@ -153,7 +159,7 @@ def find_network_conflicts(model: ComposeModel, existing: Sequence[Mapping[str, 
                     f"the network {key} has the fixed {taken[0]}, which the Docker network {other['Name']} already uses",
                     hint="remove that network with `docker compose down` (a stopped stack keeps its networks), or set another "
                     f"value for runs through `compose.variables` or a further compose file"
-                    f"{_test_in_place(other['Labels'] or {})}",
+                    f"{suggest_testing_in_place(other['Labels'] or {})}",
                 )
 
 
@@ -179,7 +185,7 @@ def find_saved_addresses(
                     f"{path} holds the address {address} in the Docker network {network['Name']}, so the run's copy would "
                     "contact that stack instead of the run's containers",
                     hint="run from a fresh checkout, or add a compose file that mounts the original files or an empty volume "
-                    f"there{_test_in_place(network['Labels'])}",
+                    f"there{suggest_testing_in_place(network['Labels'])}",
                 )
                 return
 

@@ -13,6 +13,11 @@ from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel,
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.container_processes import describe_shared_processes
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.engine_socket_users import (
+    describe_socket_users,
+    find_socket_users,
+    reject_socket_users,
+)
 from meshkit_chaos.environments.kinds.compose.fault_requirements import list_network_faults, uses_action
 from meshkit_chaos.environments.kinds.compose.host_addresses import find_host_addresses
 from meshkit_chaos.environments.kinds.compose.host_port_references import find_used_host_ports, published_ports
@@ -89,7 +94,9 @@ async def survey_project(
     addresses = (address_of(check, state.description) for check in network_checks(state.description, scenarios))
     outside = find_outside_requests(addresses, running if local else (), published=published)
     stack_ports = ports_of_stack(running, original["name"])
+    socket_users = find_socket_users(model, engine.name)
     problems = [
+        *reject_socket_users(socket_users, original, running, shared=shared),
         *reject_requests_to_stack(outside, original["name"]),
         *(
             EnvironmentProblem(f"the external volume {name} does not exist", hint=f"run `docker volume create {name}`")
@@ -105,6 +112,7 @@ async def survey_project(
     ]
     warnings = [
         *(place.describe(running) for place in places if place.why_not_copied),
+        *describe_socket_users(socket_users, running, engine.name),
         *describe_outside_references(isolated),
         *describe_unaddressed_commands(commands, stack_ports),
         *(f"requests to {address} reach the container {one.name}, outside the project" for address, one in outside.items()),
