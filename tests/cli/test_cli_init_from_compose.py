@@ -61,6 +61,14 @@ CASES = {
         "e1:2379 e2:2379 e3:2379",
         "",
     ),
+    "dump-loops": (
+        "",
+        several("web", 2, "shop", expose=[80])
+        | {"db": {"image": "store", "expose": [5432]}, "pgbackups": {"image": "store"}}
+        | {tool: {"image": "store", "command": f"sh -c 'while :; do {tool} -h db; done'"} for tool in ("pg_dump", "mysqldump")},
+        "web1:80 web2:80",
+        "",
+    ),
     "one-image": ("patroni", PATRONI | {"lb": {"image": "patroni", "command": "haproxy"}}, "pg1:8008 pg2:8008", ""),
     "store-is-no-member": ("", PATRONI | several("etcd", 3, "bitnami/etcd"), "pg1:8008 pg2:8008", ""),
     "etcd-and-its-users": (

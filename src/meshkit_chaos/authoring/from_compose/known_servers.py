@@ -10,13 +10,13 @@ from meshkit_chaos.authoring.from_compose.services import Service
 
 _TOOL: Final = re.compile(
     r"(?<![a-z])(ui|gui|cli|client|box|admin|console|dashboard|manager|browser|viewer|backup|benchmark|workbench)(?![a-z])"
-    r"|exporter|insight|commander|surveyor|etcdkeeper|navigator|proxy|bouncer|pgadmin|prometheus|grafana"
+    r"|exporter|insight|commander|surveyor|etcdkeeper|navigator|proxy|bouncer|pgadmin|pgbackup|prometheus|grafana"
 )
 _SUFFIX: Final = r"([-_](cluster|server|stack|node|master|primary|slave|replica|postgres\w*|pg|alpine))*[-.\d]*"
 """What may follow a server's name in the name of its image or service. Anything else is more likely a client."""
 _PROXY_MODE: Final = "(?:gateway|grpc-proxy) start"
 _CLIENT_COMMAND: Final = re.compile(
-    rf"(?<![\w-])({_PROXY_MODE}|redis-cli|valkey-cli|redis-benchmark|etcdctl|patronictl|psql|haproxy)(?!\S)"
+    rf"(?<![\w-])({_PROXY_MODE}|redis-cli|valkey-cli|redis-benchmark|etcdctl|patronictl|psql|pg_dump(?:all)?|mysqldump|mongodump|haproxy)(?!\S)"
 )
 
 
