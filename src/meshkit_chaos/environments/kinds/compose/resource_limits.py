@@ -36,6 +36,7 @@ _ADVICE_BY_ERROR: Final = {
     "less than 1ms": "the limit is too small for the service's `cpu_period`, so raise `share`",
 }
 _BLOCKED_UPDATE_S: Final = 1.0
+_STALE_AFTER_NS: Final = 2 * 10**9
 
 
 class _LimitLayer(Struct, frozen=True, kw_only=True):
@@ -126,7 +127,7 @@ class ContainerLimits:
             figures = resource.measure(limit, first, last) | {Figure.PROCESSES_OUTSIDE: float(not limit)}
             if (member, lever) in self._killed:
                 figures[Figure.LIMIT_HITS] = max(1.0, figures[Figure.LIMIT_HITS])
-            unmeasured = _NO_STATISTICS if lever == "limit-cpu" and first.at == last.at else ""
+            unmeasured = _NO_STATISTICS if lever == "limit-cpu" and _lacks_statistics(first, last) else ""
             readings |= dict.fromkeys(layers, Reading.of(lever, figures, unmeasured=unmeasured))
             if limit and not layers:
                 readings[f"{lever} {limit:.12g}"] = Reading(lever=lever)
@@ -212,3 +213,9 @@ class ContainerLimits:
                         usage,
                     )  # a restart counts from 0
             await asyncio.sleep(_MEASURE_INTERVAL_S)
+
+
+def _lacks_statistics(first: ResourceUsage, last: ResourceUsage) -> bool:
+    """Return whether throttling may have gone unseen. The Engine sends no statistics while a throttled health check starts."""
+    stale = SystemClock().monotonic_ns() - last.at > _STALE_AFTER_NS
+    return first.at == last.at or (stale and first.throttled_periods == last.throttled_periods)
