@@ -25,6 +25,7 @@ from meshkit_chaos.indicators.incomplete_probe_evaluation import (
     PROBE_LEAST_DURATION,
     PROBE_MOST_DURATION,
 )
+from meshkit_chaos.metric_collection.rate_limit_detection import RateLimitDetector
 from meshkit_chaos.metric_collection.scraper import OnRound
 from meshkit_chaos.metric_collection.ticker import Ticker
 from meshkit_chaos.network.pausable_request_timeout import Stopwatch
@@ -113,6 +114,7 @@ class Prober:
         self._accelerated, self._last_duration, self._timed = False, 0, timed
         self._preparation = 0
         """The recent time to set up one round's connections, in ns. A faster rate would overload a port-forward's servers."""
+        self._rate_limit = RateLimitDetector()
         self._last_sent: dict[str, int] = {}
         self._series = {member: _probe_series_labels(probe.name, member) for member in self._members}
 
@@ -139,7 +141,9 @@ class Prober:
             self._preparation,
             self._probe.timeout.ns // _MAX_ACCELERATED_CHECKS,
         )
-        self._ticker.set_extra_interval(interval if enabled and interval < self._probe.every.ns else None)
+        if faster := enabled and interval < self._probe.every.ns and not self._rate_limit.exceeded:
+            self._rate_limit.note_acceleration(self._clock.monotonic_ns())
+        self._ticker.set_extra_interval(interval if faster else None)
 
     def stop(self) -> None:
         """Start no new checks of the members. ``run`` returns once the outstanding results have arrived."""
@@ -195,7 +199,7 @@ class Prober:
         sent_at = began + round(stopwatch.preparing * 1e9)
         return _TimedResult(
             result=result,
-            doubt=stopwatch.inconclusive_reason(succeeded=result.ok),
+            doubt=stopwatch.inconclusive_reason(succeeded=result.ok) or self._rate_limit.explain(result, began),
             least=stopwatch.counted,
             most=stopwatch.elapsed,
             stalled=stopwatch.stalled,

@@ -109,6 +109,7 @@ class Sampler:
         # Extra samples would bias averages over a range, and commands are expensive.
         self._fixed_rate = {source for query in ranges for source in find_query_sources(query, by_name)}
         self._fixed_rate |= {probe.name for probe in probes if isinstance(probe.check, CommandCheck | WorkloadCheck)}
+        self._fixed_rate |= {probe.name for probe in probes if probe.fixed_rate}
         self._external, self._annotator = external, annotator
         self._machine_sampler = MachineSampler(machine, clock=clock, on_round=self._on_round) if machine is not None else None
         if annotator is not None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.slo.quantities import Duration
 
@@ -84,6 +84,7 @@ class Probe(Struct, frozen=True, kw_only=True):
     every: Duration = Duration(200 * 10**6)
     timeout: Duration
     asked_from: str = ""
+    fixed_rate: bool | UnsetType = UNSET
 
 
 class CheckResult(Struct, frozen=True):

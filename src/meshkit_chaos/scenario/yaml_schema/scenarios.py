@@ -71,6 +71,9 @@ class ProbeText(CheckText):
         alias="from",
         examples=["load"],
     )
+    fixed_rate: bool | None = optional_key(
+        "Never probe more often than `every`. Set this if the endpoint is rate-limited or expensive.", default=False
+    )
     need: Literal["any", "all", "majority"] | None = optional_key(
         "The number of members on which the probe must succeed for the indicator to be good. Omit it if `promql` reads the "
         "probe's series. For an `http` or `tcp` request that is the same for every member, such as one to a load balancer, "

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Final
 
-from msgspec import Struct, structs
+from msgspec import UNSET, Struct, structs
 from msgspec.structs import replace
 
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -345,7 +345,9 @@ def _build_probe(name: str, text: ProbeText, *, at: Location, context: LintConte
         at.child("every").report(
             "MC119", f"running {what} every {every} is too often; the shortest interval is {fastest}", hint=f"write {fastest}"
         )
-    return build_value(Probe, text, name=name, check=check, every=every, timeout=text.timeout or every)
+    return build_value(
+        Probe, text, name=name, check=check, every=every, timeout=text.timeout or every, fixed_rate=text.fixed_rate or UNSET
+    )
 
 
 def lint_client_name(client: str, environment: EnvironmentDescription, *, at: Location) -> None:
