@@ -168,3 +168,25 @@ def test_a_dependency_that_is_no_target_needs_no_process_helper(namespace):
     system.describe(step("pause"), dependencies=[{"name": "store", "statefulset": "old"}])
     namespace.kubectl("label", "namespace", namespace.name, "pod-security.kubernetes.io/enforce=restricted")
     assert system.run("run") == 0, system.output
+
+
+@nightly
+def test_helpers_from_before_a_stricter_pod_security_level_are_named(namespace):
+    """Pod Security checks the whole pod, so only a new pod admits another helper."""
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("pause"))
+    with system.claimed():
+        pass
+    namespace.kubectl("label", "namespace", namespace.name, "pod-security.kubernetes.io/enforce=baseline", "--overwrite")
+    assert (system.run("plan"), "replace the pod echo-0" in system.output) == (2, True), system.output
+    namespace.kubectl("delete", "pod", "echo-0")
+    namespace.wait_ready("statefulset/echo")
+    assert system.run("plan") == 0, system.output
+
+
+@nightly
+def test_only_the_targets_of_a_rolling_restart_get_its_warning(namespace):
+    """A dependency is not restarted."""
+    system = EchoSystem(namespace, *(workload(kind="Deployment", name=name, replicas=1) for name in ("echo", "store")))
+    members, store = {"deployment": "echo", "count": 1}, {"name": "store", "deployment": "store"}
+    system.describe(step("rolling-restart") | {"target": {"share": "100%"}}, members=members, dependencies=[store]).run("plan")
+    assert system.output.count("deletes the only pod") == 1, system.output

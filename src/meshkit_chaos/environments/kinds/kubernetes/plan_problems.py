@@ -9,7 +9,7 @@ from meshkit_chaos.environments.configured_requests import host_of, network_chec
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import ONE_QUEUE_PER_LINK
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import explain_cannot_limit
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import SERVICES, KubeObject, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import SERVICES, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.injector.image_check import find_image_problems, has_run_image
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import explain_not_admitted
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
@@ -96,7 +96,9 @@ async def _try_admission(
     if ClusterNeed.PROCESS_HELPER in needs and ClusterNeed.NODE_HELPER not in needs:
         helpers = [build_process_helper(image, pod, context) for context in (as_root_with("SYS_PTRACE"), as_member(pod))]
         if await explain_not_admitted(api, pod, helpers[0]) and (reason := await explain_not_admitted(api, pod, helpers[1])):
-            yield f"the cluster does not admit the helper that kills or freezes members: {reason}"
+            earlier = any(f'"{one["name"]}"' in reason for one in dig(pod.raw, "spec.ephemeralContainers", ()))
+            advice = f"; replace the pod {pod.name} to remove its earlier helpers" if earlier else ""
+            yield f"the cluster does not admit the helper that kills or freezes members: {reason}{advice}"
     if ClusterNeed.IMAGE_HOLD in needs:
         try:
             await api.patch(
