@@ -235,3 +235,16 @@ def test_other_kinds_do_not_import_kubernetes_code() -> None:
         imported = subprocess.run(argv, cwd=PACK, capture_output=True, text=True, check=True).stderr
         assert "import 'meshkit_chaos.environments.kinds.driver'" in imported
         assert not re.findall(r"import '\S*(?:kubernetes|wsproto)", imported)
+
+
+def test_env_rbac_covers_several_files(capsys: pytest.CaptureFixture[str]) -> None:
+    """Their order does not matter, and they must share an environment."""
+    main, network = (f"--file={PACK}/chaos-scenarios{suffix}.yaml" for suffix in ("", "-network"))
+
+    def output(*files: str) -> str:
+        assert run(["env", "rbac", *files, "--env", str(EXAMPLE / "running.yaml")]) == 0
+        return capsys.readouterr().out
+
+    assert output(main) != output(main, network) == output(network, main)
+    assert run(["env", "rbac", main, network]) == 4
+    assert "different environments" in capsys.readouterr().err

@@ -8,7 +8,8 @@ import click
 import yaml
 
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
-from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, TAGS, VARS, format_json, parse_key_values
+from meshkit_chaos.cli.options import ENVIRONMENT, FORMAT, TAGS, VARS, format_json, parse_key_values
+from meshkit_chaos.cli.project_defaults import from_project
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.errors import UsageError
@@ -17,7 +18,17 @@ from meshkit_chaos.execution.dry_run_input_loader import load_for_plan
 
 @click.command("rbac", epilog="Example: meshkit-chaos env rbac --env kubernetes.yaml | kubectl apply -f -")
 @click.argument("selection", nargs=-1)
-@FILE
+@click.option(
+    "--file",
+    "-f",
+    "scenario_files",
+    multiple=True,
+    type=click.Path(path_type=Path),
+    default=(Path("chaos-scenarios.yaml"),),
+    callback=from_project(lambda project: (project.scenario_file,)),
+    show_default=True,
+    help="A scenario file. Repeat the option for every file that the account runs.",
+)
 @ENVIRONMENT
 @TAGS
 @VARS
@@ -32,7 +43,7 @@ from meshkit_chaos.execution.dry_run_input_loader import load_for_plan
 @FORMAT
 def rbac_command(
     selection: tuple[str, ...],
-    file: Path,
+    scenario_files: tuple[Path, ...],
     environment: str | None,
     tags: tuple[str, ...],
     given: tuple[str, ...],
@@ -44,8 +55,11 @@ def rbac_command(
 
     SELECTION is a list of scenario ids or globs, by default all scenarios. The command does not contact a cluster.
     """
-    scenarios, described = load_for_plan(file, environment, selection_filter(selection, tags))
-    chosen = select_scenarios(scenarios.scenarios, patterns=selection, tags=tags)
+    loaded = [load_for_plan(file, environment, selection_filter(selection, tags)) for file in scenario_files]
+    described = loaded[0][1]
+    if other := next((one.path for _, one in loaded if Path(one.path).resolve() != Path(described.path).resolve()), ""):
+        raise UsageError(f"the files name different environments, {described.path} and {other}", hint="choose one with --env")
+    chosen = select_scenarios([one for file, _ in loaded for one in file.scenarios], patterns=selection, tags=tags)
     if not chosen:
         raise UsageError("no scenario was selected", hint="`meshkit-chaos plan` lists the scenarios")
     described = with_variables(described, parse_key_values(given, option="--var"))

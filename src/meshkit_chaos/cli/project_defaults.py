@@ -96,7 +96,8 @@ def fallback_environment(project: ProjectSettings) -> str:
 
     The project lists the environments of CI, which may be shared. A local run must not move there unnoticed.
     """
-    file = click.get_current_context().params.get("file")
+    given = click.get_current_context().params
+    file = given.get("file") or next(iter(given.get("scenario_files", ())), None)
     if not project.environments or not isinstance(file, Path) or not file.is_file():
         return ""
     first = project.environments[0]

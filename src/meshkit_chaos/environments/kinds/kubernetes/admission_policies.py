@@ -37,7 +37,10 @@ from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissio
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import NAMESPACE_PREFIX
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 
-_ONLY_HELPERS: Final = "only the helpers of this version are allowed; after an upgrade, apply `meshkit-chaos env rbac` again"
+_ONLY_HELPERS: Final = (
+    "only the helpers of this version and of the chosen scenarios are allowed; apply `meshkit-chaos env rbac` again, "
+    "with `--file` for each scenario file"
+)
 _ADDED_CAPABILITIES: Final = "c.?securityContext.?capabilities.?add.orValue([])"
 _POD_UPDATE_VALIDATIONS: Final = {
     "a container's image may only be marked as held down": (
