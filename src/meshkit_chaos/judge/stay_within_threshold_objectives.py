@@ -530,6 +530,8 @@ def _build_stay_finding(
         longest = f", longest outage {format_duration(share.longest)}" if indicator.kind == "state" else ""
         if longest and objective.tolerate is not None and 0 < share.longest <= objective.tolerate.ns:
             longest = f", as part of a longer outage that extended beyond {during}"
+        if longest and share.least < _MS and not share.unknown:  # a range from zero would read as undecided
+            longest += "; at least one sample was certainly bad"
         sentence = {
             "pass": f"{name} stayed good: {bad} {allowed}{unknown}",
             "fail": f"{name} did not stay good: {bad} {allowed}{longest}",
