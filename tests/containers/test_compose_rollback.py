@@ -372,3 +372,27 @@ def test_a_sidecar_job_that_completes_during_a_fault_runs_once(corner, engine, f
         assert "whose commands then run again" in run.said()
         for name, (_, _, starts) in sidecars.items():
             assert engine.docker("logs", f"staging-{name}-1").count("began") == starts, name
+
+
+@pytest.mark.nightly
+def test_every_mount_that_a_restart_empties_is_named(corner: Sandbox, engine: PrivateEngine) -> None:
+    """The warnings agree with the files that are really gone, also in a sidecar."""
+    mounts = "volumes: ['ram:/named', 'fixed:/ramfs', 'disk:/disk', {type: tmpfs, target: /long}]"
+    compose = f"""
+services:
+  a: {shell_service("true", "tmpfs: [/short]", mounts)}
+  side: {shell_service("true", "pid: 'service:a'", "tmpfs: [/spool]")}
+volumes:
+  ram: {{driver_opts: {{type: tmpfs, device: tmpfs}}}}
+  fixed: {{driver_opts: {{type: ramfs, device: ramfs}}}}
+  disk:
+"""
+    places = dict.fromkeys(("/named", "/ramfs", "/disk", "/long", "/short"), "staging-a-1") | {"/spool": "staging-side-1"}
+    with running_project(corner.folder, mesh_of("[a]", STAGING), compose):
+        for path, container in places.items():
+            engine.shell(container, f"touch {path}/file")
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS)
+        run = corner.run("trial")
+        run.ended(within=180)
+        lost = {path for path, container in places.items() if "file" not in engine.shell(container, f"ls {path}")}
+        assert {path for path in places if f" {path}" in run.said()} == lost == places.keys() - {"/disk"}, run.said()

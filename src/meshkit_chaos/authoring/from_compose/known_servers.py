@@ -9,7 +9,7 @@ from typing import Final
 from meshkit_chaos.authoring.from_compose.services import Service
 
 _TOOL: Final = re.compile(
-    r"(?<![a-z])(ui|gui|cli|client|box|admin|console|dashboard|manager|browser|viewer|backup|benchmark|workbench)(?![a-z])"
+    r"(?<![a-z])(ui|gui|cli|client|box|admin|console|dashboard|manager|browser|viewer|backups?|benchmark|workbench)(?![a-z])"
     r"|exporter|insight|commander|surveyor|etcdkeeper|navigator|proxy|bouncer|pgadmin|pgbackup|prometheus|grafana"
 )
 _SUFFIX: Final = r"([-_](cluster|server|stack|node|master|primary|slave|replica|postgres\w*|pg|alpine))*[-.\d]*"

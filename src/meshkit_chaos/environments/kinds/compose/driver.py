@@ -34,9 +34,9 @@ from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     resolve_state,
 )
 from meshkit_chaos.environments.kinds.compose.logs import collect_container_logs
-from meshkit_chaos.environments.kinds.compose.member_states import describe_restart_risks
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
+from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
@@ -219,7 +219,7 @@ async def _review(plans: Sequence[Plan]) -> DeploymentReview:
             if compose_settings_of(description).project:
                 found = await _require_containers(engine, state)
                 open_containers(engine, state).require_all_replicas_listed(found)
-                risks = describe_restart_risks(found, [spec.name for spec in state.members if not spec.once], plans)
+                risks = await find_restart_risks(engine, found, [spec.name for spec in state.members if not spec.once], plans)
                 return DeploymentReview(warnings=[_describe_existing_data(state, found), *risks])
             survey = await survey_project(engine, state, ComposeProject(state, dry_run=True), plans)
         except EnvironmentProblem as error:
@@ -234,7 +234,7 @@ def _describe_existing_data(state: EnvironmentState, found: Mapping[str, Contain
     return (
         f"scenarios use the containers of the project {project_name_of(state)} as they are, so each inherits the data of the "
         f"earlier ones{', also in ' if any(places) else ''}{', '.join(sorted(filter(None, places)))}. "
-        "Whatever probes and role checks write stays there too"
+        "Whatever probes and role checks write stays there too, and a killed member loses what it kept only in memory"
     )
 
 

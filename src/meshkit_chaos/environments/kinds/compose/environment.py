@@ -42,7 +42,6 @@ from meshkit_chaos.environments.kinds.compose.member_starts import MemberStarter
 from meshkit_chaos.environments.kinds.compose.member_states import (
     build_member_state,
     describe_member,
-    describe_restart_risks,
     describe_settings,
     describe_unlisted_services,
 )
@@ -50,6 +49,7 @@ from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLin
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_survey import Survey
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
+from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
 from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
 from meshkit_chaos.environments.kinds.driver import require_supported_faults
 from meshkit_chaos.environments.member_draining import drain
@@ -199,7 +199,7 @@ class ComposeEnvironment:
             self.containers.require_all_replicas_listed(found)
             self._were_healthy = [name for name, one in found.items() if one.health == "healthy"]
             if self._settings.project:
-                self._warnings = list(describe_restart_risks(found, self._specs, [plan]))
+                self._warnings = await find_restart_risks(self.containers.engine, found, self._specs, [plan])
                 sys.stderr.writelines(f"warning: {line}\n" for line in self._warnings)
             await prepare_helper_image(self.containers.engine, self._settings.helper_image, plan, persistent=True)
         except EnvironmentProblem as error:

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.address_retention import addresses_by_network
 from meshkit_chaos.environments.kinds.compose.containers import Container, find_detached_sidecars
-from meshkit_chaos.environments.kinds.compose.fault_requirements import uses_action
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
 from meshkit_chaos.environments.kinds.compose.project_isolation import BINARY_MOUNT_DIR
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.plan import InjectNode, Plan
 from meshkit_chaos.run_journal.events import MemberUp
 
 _UPDATABLE_SETTINGS: Final = ("BlkioWeight", "CpuShares", "CpusetCpus", "CpusetMems", "MemoryReservation", "PidsLimit")
@@ -89,54 +87,6 @@ def describe_settings(
         if containers[sidecar].shares_a_namespace_of(container):
             settings[f"the sidecar {sidecar}"] = f"attached to {name}"
     return settings if container.up else {}
-
-
-def describe_restart_risks(
-    containers: Mapping[str, Container], members: Collection[str], plans: Collection[Plan]
-) -> Iterator[str]:
-    """Yield warnings about the host ports, addresses and data that members may lose when a plan restarts them."""
-
-    def has_changing_port(name: str) -> bool:
-        ports = (containers[name].facts["HostConfig"]["PortBindings"] or {}).values()
-        return any(len(parse_port_range(one["HostPort"])) != 1 for bindings in ports for one in bindings or ())
-
-    def has_tmpfs(name: str) -> bool:
-        facts = containers[name].facts
-        return bool(facts["HostConfig"].get("Tmpfs")) or any(mount["Type"] == "tmpfs" for mount in facts["Mounts"] or ())
-
-    def may_take_an_address(name: str) -> bool:
-        one = containers[name]
-        restarts = one.exit_status is None and one.facts["HostConfig"]["RestartPolicy"]["Name"] not in {"", "no"}
-        dynamic = {key for key, network in one.networks.items() if not (network.get("IPAMConfig") or {}).get("IPv4Address")}
-        return restarts and any(dynamic & containers[member].networks.keys() for member in members if exits or member != name)
-
-    exits = any(node.step.may_exit for plan in plans for node in plan.nodes if isinstance(node, InjectNode))
-    exits = exits or any(uses_action(plan, "limit-memory") or uses_action(plan, "hit-process") for plan in plans)
-    if limited := [
-        name for name, one in containers.items() if one.up and one.facts["HostConfig"]["RestartPolicy"]["MaximumRetryCount"]
-    ]:
-        yield (
-            f"a crash of {' or '.join(limited)} during the run uses up one of its `on-failure` retries, so Docker may not "
-            "restart it later; `docker restart` resets the count"
-        )
-    if not exits and not any(uses_action(plan, "start") for plan in plans):
-        return
-    stops = exits or any(uses_action(plan, "kill") or uses_action(plan, "stop") for plan in plans)
-    if stops and (names := list(filter(may_take_an_address, containers))):
-        yield (
-            f"if Docker restarts {' or '.join(names)} while a member is down, that member can lose its IP address, and the run "
-            "ends dirty; to prevent that, give each service an `ipv4_address`, or test a copy with `compose.files`"
-        )
-    for member in members:
-        if names := [name for name, one in containers.items() if one.up and one.shares_a_namespace_of(containers[member])]:
-            yield f"a restart of {member} also restarts its sidecars, whose commands then run again: {', '.join(names)}"
-    if names := list(filter(has_tmpfs, members)):
-        yield f"a restart of {' or '.join(names)} empties its tmpfs mounts"
-    if names := list(filter(has_changing_port, members)):
-        yield (
-            f"Docker gives {', '.join(names)} new host ports at every start, so your clients may lose a restarted member; "
-            "to prevent that, publish a fixed port for each"
-        )
 
 
 def describe_unlisted_services(containers: Mapping[str, Container]) -> dict[str, str]:

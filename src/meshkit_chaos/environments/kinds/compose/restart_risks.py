@@ -1,0 +1,70 @@
+"""Warns about what the containers of a running project can lose when a fault restarts them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+
+from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.fault_requirements import uses_action
+from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
+from meshkit_chaos.plan import InjectNode, Plan
+
+
+async def find_restart_risks(
+    engine: DockerEngine, containers: Mapping[str, Container], members: Collection[str], plans: Collection[Plan]
+) -> list[str]:
+    """Return warnings about the host ports, addresses and data that members may lose when a plan restarts them."""
+    volumes = (await engine.get("/volumes"))["Volumes"] or ()
+    in_memory = {one["Name"] for one in volumes if (one["Options"] or {}).get("type") in {"tmpfs", "ramfs"}}
+    return list(_describe_risks(containers, members, plans, in_memory))
+
+
+def _memory_mounts(container: Container, memory_volumes: Collection[str]) -> list[str]:
+    """Return the paths whose content Docker may discard when the container stops."""
+    mounts = (one for one in container.facts["Mounts"] or () if one["Type"] == "tmpfs" or one.get("Name") in memory_volumes)
+    return sorted({*(container.facts["HostConfig"].get("Tmpfs") or ()), *(one["Destination"] for one in mounts)})
+
+
+def _describe_risks(
+    containers: Mapping[str, Container], members: Collection[str], plans: Collection[Plan], memory_volumes: Collection[str]
+) -> Iterator[str]:
+    def has_changing_port(name: str) -> bool:
+        ports = (containers[name].facts["HostConfig"]["PortBindings"] or {}).values()
+        return any(len(parse_port_range(one["HostPort"])) != 1 for bindings in ports for one in bindings or ())
+
+    def may_take_an_address(name: str) -> bool:
+        one = containers[name]
+        restarts = one.exit_status is None and one.facts["HostConfig"]["RestartPolicy"]["Name"] not in {"", "no"}
+        dynamic = {key for key, network in one.networks.items() if not (network.get("IPAMConfig") or {}).get("IPv4Address")}
+        return restarts and any(dynamic & containers[member].networks.keys() for member in members if exits or member != name)
+
+    exits = any(node.step.may_exit for plan in plans for node in plan.nodes if isinstance(node, InjectNode))
+    exits = exits or any(uses_action(plan, "limit-memory") or uses_action(plan, "hit-process") for plan in plans)
+    if limited := [
+        name for name, one in containers.items() if one.up and one.facts["HostConfig"]["RestartPolicy"]["MaximumRetryCount"]
+    ]:
+        yield (
+            f"a crash of {' or '.join(limited)} during the run uses up one of its `on-failure` retries, so Docker may not "
+            "restart it later; `docker restart` resets the count"
+        )
+    if not exits and not any(uses_action(plan, "start") for plan in plans):
+        return
+    stops = exits or any(uses_action(plan, "kill") or uses_action(plan, "stop") for plan in plans)
+    if stops and (names := list(filter(may_take_an_address, containers))):
+        yield (
+            f"if Docker restarts {' or '.join(names)} while a member is down, that member can lose its IP address, and the run "
+            "ends dirty; to prevent that, give each service an `ipv4_address`, or test a copy with `compose.files`"
+        )
+    for member in members:
+        if names := [name for name, one in containers.items() if one.up and one.shares_a_namespace_of(containers[member])]:
+            yield f"a restart of {member} also restarts its sidecars, whose commands then run again: {', '.join(names)}"
+    for name, one in containers.items():
+        restarts = name in members or any(one.shares_a_namespace_of(containers[member]) for member in members)
+        if restarts and (paths := _memory_mounts(one, memory_volumes)):
+            yield f"a restart of {name} can empty its tmpfs mounts: {', '.join(paths)}"
+    if names := list(filter(has_changing_port, members)):
+        yield (
+            f"Docker gives {', '.join(names)} new host ports at every start, so your clients may lose a restarted member; "
+            "to prevent that, publish a fixed port for each"
+        )
