@@ -123,6 +123,7 @@ def test_a_limit_that_cannot_be_measured_gives_no_pass(namespace):
     assert "cannot be measured" in DRIVER.find_plan_warnings([system.plan])[0]
     assert system.run("run") == 2, system.output
     assert "violates PodSecurity" in system.output
+    assert "warning: cpu-pressure cannot be measured" in system.output
     system.assert_nothing_left()
 
 

@@ -173,11 +173,11 @@ def test_a_dependency_that_is_no_target_needs_no_process_helper(namespace):
 @nightly
 def test_helpers_from_before_a_stricter_pod_security_level_are_named(namespace):
     """Pod Security checks the whole pod, so only a new pod admits another helper."""
-    system = EchoSystem(namespace, workload(replicas=1)).describe(step("pause"))
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("pause"), step("stop"))
     with system.claimed():
         pass
     namespace.kubectl("label", "namespace", namespace.name, "pod-security.kubernetes.io/enforce=baseline", "--overwrite")
-    assert (system.run("plan"), "replace the pod echo-0" in system.output) == (2, True), system.output
+    assert (system.run("plan"), system.output.count("replace the pod echo-0")) == (2, 2), system.output
     namespace.kubectl("delete", "pod", "echo-0")
     namespace.wait_ready("statefulset/echo")
     assert system.run("plan") == 0, system.output
@@ -190,3 +190,49 @@ def test_only_the_targets_of_a_rolling_restart_get_its_warning(namespace):
     members, store = {"deployment": "echo", "count": 1}, {"name": "store", "deployment": "store"}
     system.describe(step("rolling-restart") | {"target": {"share": "100%"}}, members=members, dependencies=[store]).run("plan")
     assert system.output.count("deletes the only pod") == 1, system.output
+
+
+@nightly
+@pytest.mark.parametrize("probe", ["readinessProbe", "startupProbe", "livenessProbe"])
+def test_a_rolling_restart_without_a_readiness_probe_gets_a_warning(namespace, probe):
+    """A real rollout would not wait for the new pod to serve."""
+    member = container(**{probe: {"tcpSocket": {"port": 8000}, "periodSeconds": 1, "failureThreshold": 60}})
+    system = EchoSystem(namespace, workload(member, replicas=1)).describe(step("rolling-restart"))
+    assert (system.run("plan"), "no readiness probe" in system.output) == (0, probe == "livenessProbe"), system.output
+
+
+def describe_service_probe(system):
+    up = {"probe": {"http": {"url": "http://echo.${member.namespace}.svc/"}, "every": "500ms", "timeout": "1s"}}
+    return system.describe(step("pause", "3s"), file={"indicators": {"up": up}})
+
+
+@nightly
+@pytest.mark.parametrize(
+    "ranges",
+    [
+        [{"min": {"cpu": "20m", "memory": "100Mi"}}],
+        [{"maxLimitRequestRatio": {"cpu": "3", "memory": "1.5"}}],
+        [{"type": "Pod", "max": {"cpu": "300m"}}, {"min": {"memory": "32M"}}, {"maxLimitRequestRatio": {"cpu": "2"}}],
+    ],
+)
+def test_helper_pods_fit_the_limit_ranges(namespace, ranges):
+    """The run needs the pods that check the image, measure free memory and send requests to the Service."""
+    system = describe_service_probe(EchoSystem(namespace, workload(replicas=1), service()))
+    for index, limit in enumerate(ranges):
+        spec = {"limits": [{"type": "Container"} | limit]}
+        namespace.apply({"apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": f"range-{index}"}, "spec": spec})
+    for command in ("plan", "run"):
+        assert (system.run(command), "forbidden" in system.output) == (0, False), system.output
+    system.assert_nothing_left()
+
+
+@nightly
+def test_plan_names_a_full_quota_and_a_native_sidecar(namespace):
+    """The quota leaves no room for the client pod."""
+    sidecar = container("side", command=["sleep", "9999"], restartPolicy="Always")
+    pods = workload(replicas=1, initContainers=[sidecar], terminationGracePeriodSeconds=1)
+    system = describe_service_probe(EchoSystem(namespace, pods, service()))
+    namespace.kubectl("create", "quota", "full", "--hard=pods=1")
+    eventually(lambda: system.run("plan") == 2 and "quota: full" in system.output, what="plan names the quota")
+    system.describe(step("pause"), members={"statefulset": "echo", "count": 1, "container": "side"})
+    assert (system.run("plan"), "initContainers" in system.output) == (2, True), system.output

@@ -24,12 +24,12 @@ from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import bui
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_problems
 from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import describe_lasting_faults, find_pod_warnings
 from meshkit_chaos.environments.kinds.kubernetes.preflight import (
-    explain_cannot_meter,
     find_cluster_problems,
     find_running_workload_problems,
+    warn_about_metering,
 )
 from meshkit_chaos.environments.kinds.kubernetes.rbac_manifest_generator import build_rbac_manifests, right_to_create
-from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import LIMIT_NEEDS, find_cluster_needs
+from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace, recover_abandoned_namespaces
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
@@ -190,10 +190,8 @@ async def _find_warnings(plans: Sequence[Plan]) -> list[str]:
     description = plans[0].environment
     mesh = resolve_settings(description)
     needs = find_cluster_needs(description, mesh, [plan.scenario for plan in plans])
-    faults, warnings = " and ".join(need.value for need in LIMIT_NEEDS if need in needs), []
     async with _open_cluster(mesh) as api:
-        if faults and (reason := await explain_cannot_meter(api, mesh)):
-            warnings.append(f"{faults} cannot be measured, so a run in which the member survives cannot pass: {reason}")
+        warnings = await warn_about_metering(api, mesh, needs)
         if mesh.deploy is not None:
             return warnings
         if other_run := await _describe_other_run(api, mesh):

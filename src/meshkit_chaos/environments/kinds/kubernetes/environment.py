@@ -33,7 +33,11 @@ from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import find_partl
 from meshkit_chaos.environments.kinds.kubernetes.pod_health_check_runner import PodChecker
 from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import PodIncidents
 from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
-from meshkit_chaos.environments.kinds.kubernetes.preflight import find_cluster_problems, find_running_workload_problems
+from meshkit_chaos.environments.kinds.kubernetes.preflight import (
+    find_cluster_problems,
+    find_running_workload_problems,
+    warn_about_metering,
+)
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed, find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import (
     create_namespace,
@@ -157,7 +161,8 @@ class KubernetesEnvironment:
         pods = await self.scope.pods.fetch_pods()
         if reasons := await find_plan_problems(api, mesh, pods, plan, needs):
             raise EnvironmentProblem("; ".join(reasons))
-        sys.stderr.writelines(f"warning: {line}\n" for line in await find_pod_warnings(api, mesh, pods, [plan]))
+        warnings = await warn_about_metering(api, mesh, needs) + await find_pod_warnings(api, mesh, pods, [plan])
+        sys.stderr.writelines(f"warning: {line}\n" for line in warnings)
         for where, message in (await find_partly_probed_services(api, mesh, [plan])).items():
             self.scope.incidents.note(where, message)
         self._were_ready = {member: pod.ready_containers for member, pod in pods.items()}

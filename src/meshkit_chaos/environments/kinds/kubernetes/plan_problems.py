@@ -9,14 +9,16 @@ from meshkit_chaos.environments.configured_requests import host_of, network_chec
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import ONE_QUEUE_PER_LINK
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import explain_cannot_limit
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import SERVICES, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, SERVICES, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.injector.image_check import find_image_problems, has_run_image
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import explain_not_admitted
+from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     as_member,
     as_root_with,
     build_network_helper,
     build_process_helper,
+    build_service_client,
 )
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import HELD_SUFFIX, MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed
@@ -70,6 +72,14 @@ async def find_plan_problems(
         reasons += _find_chaos_mesh_gaps(plan, pods.values(), services or ())
     if ClusterNeed.SERVICE in needs and services is not None:
         reasons += _find_unknown_services(plan, mesh, services)
+    if ClusterNeed.SERVICE in needs and pods and not starting:
+        client = build_service_client(
+            {"name": "meshkit-chaos-trial"}, mesh.helper_image, next(iter(pods.values())), mesh.namespace
+        )
+        try:
+            await create_within_limits(api, PODS.path(mesh.namespace), client, DRY_RUN)
+        except ApiRefusal as error:
+            reasons.append(f"the cluster does not admit the pod that sends requests to Services: {error.said}")
     targeted = {mesh.group_of(member) for step in steps for member in possible_targets(step, plan, pods)}
     for group, pod in {mesh.group_of(member): pod for member, pod in pods.items() if pod.running}.items():
         relevant = needs if group in targeted else {ClusterNeed.NETWORK_HELPER}.intersection(needs)  # peers get rules too
@@ -96,16 +106,20 @@ async def _try_admission(
     if ClusterNeed.PROCESS_HELPER in needs and ClusterNeed.NODE_HELPER not in needs:
         helpers = [build_process_helper(image, pod, context) for context in (as_root_with("SYS_PTRACE"), as_member(pod))]
         if await explain_not_admitted(api, pod, helpers[0]) and (reason := await explain_not_admitted(api, pod, helpers[1])):
-            earlier = any(f'"{one["name"]}"' in reason for one in dig(pod.raw, "spec.ephemeralContainers", ()))
-            advice = f"; replace the pod {pod.name} to remove its earlier helpers" if earlier else ""
-            yield f"the cluster does not admit the helper that kills or freezes members: {reason}{advice}"
+            yield f"the cluster does not admit the helper that kills or freezes members: {_with_advice(reason, pod)}"
     if ClusterNeed.IMAGE_HOLD in needs:
         try:
             await api.patch(
                 pod.path, {"spec": {"containers": [{"name": pod.container, "image": pod.image + HELD_SUFFIX}]}}, DRY_RUN
             )
         except ApiRefusal as error:
-            yield f"the cluster does not admit the change of image that keeps a member down: {error.said}"
+            yield f"the cluster does not admit the change of image that keeps a member down: {_with_advice(error.said, pod)}"
+
+
+def _with_advice(rejection: str, pod: MemberPod) -> str:
+    """Add the remedy if Pod Security rejects a change because of a helper that it admitted under an earlier level."""
+    earlier = any(f'"{one["name"]}"' in rejection for one in dig(pod.raw, "spec.ephemeralContainers", ()))
+    return f"{rejection}; replace the pod {pod.name} to remove its earlier helpers" if earlier else rejection
 
 
 def _find_unknown_services(plan: Plan, mesh: KubernetesSettings, services: Sequence[KubeObject]) -> Iterator[str]:

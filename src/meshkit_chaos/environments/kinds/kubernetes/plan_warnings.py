@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from meshkit_chaos.environments.configured_requests import host_of, network_checks
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import parse_quantity
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import vary_resources
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
@@ -16,6 +15,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
     WORKLOADS,
     dig,
     name_of,
+    parse_quantity,
 )
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, format_label_selector
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import LIMITED_RESOURCE, list_if_allowed, possible_targets
@@ -112,6 +112,11 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
     if resource or (volumes and _replaces_pods(step)):
         when = " if the member restarts under the limit" if resource else ""
         yield f"{step.fault} replaces the pod{when}{volumes and f', which empties its volumes {volumes}'}"
+    if step.fault == "rolling-restart" and not pod.spec.keys() & {"readinessProbe", "startupProbe"}:
+        yield (
+            f"{container} has no readiness probe, so a real rollout may stop the next pod before the new one serves; "
+            "rolling-restart also waits for your `ready` check, so its pass does not rule that out"
+        )
     if "drain-node" in actions:
         yield f"the pods that {step.fault} moves to other nodes stay there afterwards"
     if mesh.helper_image and step.fault == "kill" and pod.pre_stop_sleep_s:

@@ -18,9 +18,11 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
     KubeObject,
     dig,
 )
+from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import (
     CHAOS_MESH_NEEDS,
+    LIMIT_NEEDS,
     OPTIONAL_NEEDS,
     AccessRight,
     ClusterNeed,
@@ -56,6 +58,14 @@ async def find_cluster_problems(api: KubeApi, mesh: KubernetesSettings, needs: C
     return reasons
 
 
+async def warn_about_metering(api: KubeApi, mesh: KubernetesSettings, needs: Collection[ClusterNeed]) -> list[str]:
+    """Return a warning if the effect of the needed CPU or memory limits cannot be measured."""
+    faults = " and ".join(need.value for need in LIMIT_NEEDS if need in needs)
+    if faults and (reason := await explain_cannot_meter(api, mesh)):
+        return [f"{faults} cannot be measured, so a run in which the member survives cannot pass: {reason}"]
+    return []
+
+
 async def explain_cannot_meter(api: KubeApi, mesh: KubernetesSettings) -> str:
     """Return why the helper pod that measures the effect of CPU and memory limits cannot run, or "" if it can.
 
@@ -85,7 +95,7 @@ async def _try_admission(api: KubeApi, label: str, path: str, body: KubeObject) 
     ``label`` names the object in the message.
     """
     try:
-        await api.create(path, body, DRY_RUN)
+        await create_within_limits(api, path, body, DRY_RUN)
     except ApiRefusal as error:
         return f"the cluster does not admit {label}: {error.said} ({error.hint})".removesuffix(" ()")
     return ""
@@ -149,7 +159,10 @@ def find_workload_spec_problems(workload: KubeObject, group: MemberGroup, needs:
         yield f"{label} does not number its pods from 0, which the member names require"
     containers = [str(dig(container, "name")) for container in dig(workload, "spec.template.spec.containers", ())]
     if group.container and group.container not in containers:
-        yield f"{label} has no container {group.container}; it has {', '.join(containers)}"
+        if any(one["name"] == group.container for one in dig(workload, "spec.template.spec.initContainers", ())):
+            yield f"{group.container} is in the initContainers of {label} and cannot be a member: use {containers[0]}"
+        else:
+            yield f"{label} has no container {group.container}; it has {', '.join(containers)}"
     if {ClusterNeed.LINKS, ClusterNeed.NETWORK_HELPER} & {*needs} and dig(workload, "spec.template.spec.hostNetwork"):
         yield f"the pods of {label} use the host network, so a network fault would affect the whole node"
     if ClusterNeed.SCALING in needs and dig(workload, "spec.persistentVolumeClaimRetentionPolicy.whenScaled") == "Delete":

@@ -20,6 +20,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
     read_metadata,
 )
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
@@ -105,7 +106,7 @@ class PodPauser:
         metadata = scope.helper_metadata("pause", member, container=pod.container_id)
         node, seconds = pod.raw["spec"]["nodeName"], math.ceil(max_duration.seconds)
         manifest = build_pause_pod(metadata, image=self._image, node=node, container_id=pod.container_id, seconds=seconds)
-        helper = await scope.api.create(self._path, manifest)
+        helper = await create_within_limits(scope.api, self._path, manifest)
         try:
             await self._wait_until_frozen(member, helper)
         except EnvironmentProblem:
@@ -163,7 +164,7 @@ class PodPauser:
         manifest = build_pause_pod(
             metadata, image=image, node=spec["nodeName"], container_id=read_metadata(failed, "container"), seconds=0
         )
-        name = name_of(await api.create(self._path, manifest))
+        name = name_of(await create_within_limits(api, self._path, manifest))
         try:
             async with fail_after(self._scope.action_timeout, f"{read_metadata(failed, 'member')} was not resumed"):
                 await api.wait_for_object(

@@ -11,7 +11,6 @@ show that. A pod whose container was down under a lowered limit is therefore rep
 from __future__ import annotations
 
 import asyncio
-import re
 import zlib
 from collections.abc import Mapping
 from decimal import Decimal
@@ -25,7 +24,13 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import A
 from meshkit_chaos.environments.kinds.kubernetes.actions.cgroup_counters import CgroupSample
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import MeteredSpan, PodMeter, PodMeters
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_METRICS, PODS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+    POD_METRICS,
+    PODS,
+    KubeObject,
+    dig,
+    parse_quantity,
+)
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import running_helper_ids
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
@@ -37,21 +42,9 @@ _NOTE_PREFIX: Final = "limits-"
 _UNREPLACED: Final = "a limit that the node may keep until the pod is deleted"
 _RESTARTED_HINT: Final = "the kubelet may not know the memory use of a container that has restarted, so replace the pod"
 _POD_USAGE_HINT: Final = "the kubelet sets no limit below the whole pod's memory use including its page cache, so raise `left`"
-_QUANTITY: Final = re.compile(r"(.*?)([numkMGTPE]|[KMGTPE]i)?")
-_FACTORS: Final = {
-    **{suffix: Decimal(1000) ** power for power, suffix in enumerate(("n", "u", "m", "", *"kMGTPE"), start=-3)},
-    **{f"{letter}i": Decimal(1024) ** power for power, letter in enumerate("KMGTPE", start=1)},
-}
 _STEP: Final = {"cpu": Decimal("0.001"), "memory": Decimal(2**16)}
 """The smallest difference that counts: a thousandth of a CPU, and the largest page size."""
 Resources = dict[str, dict[str, str]]
-
-
-def parse_quantity(quantity: str) -> Decimal:
-    """Convert a Kubernetes quantity such as ``100m`` or ``64Mi`` to CPUs or bytes."""
-    found = _QUANTITY.fullmatch(quantity)
-    assert found is not None
-    return Decimal(found[1]) * _FACTORS[found[2] or ""]
 
 
 class _ResizeRecord(Struct, frozen=True, kw_only=True):

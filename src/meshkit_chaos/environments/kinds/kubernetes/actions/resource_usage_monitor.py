@@ -16,6 +16,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import A
 from meshkit_chaos.environments.kinds.kubernetes.actions.cgroup_counters import CgroupSample
 from meshkit_chaos.environments.kinds.kubernetes.actions.pause import build_node_pod
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.errors import EnvironmentProblem
 
@@ -148,7 +149,7 @@ class PodMeters:
         if not pod.running:
             raise EnvironmentProblem(f"the effect of the limit cannot be measured, because {member} was not running")
         manifest = build_meter_pod(metadata, image=image, node=node, pod_uid=pod.uid)
-        return name_of(await self._scope.api.create(self._path, manifest))
+        return name_of(await create_within_limits(self._scope.api, self._path, manifest))
 
     async def _wait_for_first_sample(self, name: str, pod: MemberPod) -> CgroupSample:
         helper = MemberPod({"metadata": {"name": name}}, METER)

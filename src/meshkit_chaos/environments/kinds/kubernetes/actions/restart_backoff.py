@@ -15,9 +15,9 @@ import msgspec
 from msgspec import Struct
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import Resources, container_key, parse_quantity
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import Resources, container_key
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig, parse_quantity
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
 

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from decimal import Decimal
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -78,3 +80,17 @@ def format_timestamp(seconds: float) -> str:
 def parse_timestamp(stamp: str) -> float:
     """Convert an RFC 3339 timestamp to Unix seconds."""
     return datetime.fromisoformat(stamp).timestamp()
+
+
+_QUANTITY: Final = re.compile(r"(.*?)([numkMGTPE]|[KMGTPE]i)?")
+_FACTORS: Final = {
+    **{suffix: Decimal(1000) ** power for power, suffix in enumerate(("n", "u", "m", "", *"kMGTPE"), start=-3)},
+    **{f"{letter}i": Decimal(1024) ** power for power, letter in enumerate("KMGTPE", start=1)},
+}
+
+
+def parse_quantity(quantity: str) -> Decimal:
+    """Convert a Kubernetes quantity such as ``100m`` or ``64Mi`` to CPUs or bytes."""
+    found = _QUANTITY.fullmatch(quantity)
+    assert found is not None
+    return Decimal(found[1]) * _FACTORS[found[2] or ""]

@@ -19,6 +19,7 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import (
     describe_state,
     wait_for_container,
 )
+from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import build_image_check
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import QDISCS_BY_FAULT
@@ -68,7 +69,7 @@ async def _check(api: KubeApi, mesh: KubernetesSettings, beside: MemberPod, *, q
     manifest = build_image_check(metadata, mesh.helper_image, beside, queues=queues)
     path, container = PODS.path(mesh.namespace, name_of(manifest)), manifest["spec"]["containers"][0]["name"]
     try:
-        await api.create(PODS.path(mesh.namespace), manifest)
+        await create_within_limits(api, PODS.path(mesh.namespace), manifest)
     except ApiRefusal as error:
         sys.stderr.write(f"warning: the image cannot be checked on {beside.node}: {error.said}\n")
         return frozenset()

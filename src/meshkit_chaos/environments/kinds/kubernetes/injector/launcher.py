@@ -20,6 +20,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import HELPER_PREFIX, IDLE_S
 from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperGone, HelperSession
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
@@ -144,7 +145,7 @@ class HelperLauncher:
         """Create a helper pod, wait until it runs, and return its name."""
         container = manifest["spec"]["containers"][0]["name"]
         manifest["metadata"]["labels"][JOB_LABEL] = container
-        name = name_of(await self._scope.api.create(PODS.path(namespace), manifest))
+        name = name_of(await create_within_limits(self._scope.api, PODS.path(namespace), manifest))
         await self._require_running(namespace, name, container)
         return name
 

@@ -7,9 +7,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, gather_all
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import parse_quantity
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import PodMeters
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig, parse_quantity
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import possible_targets
 from meshkit_chaos.errors import EnvironmentProblem
