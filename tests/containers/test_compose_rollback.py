@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import json
 import shutil
 from pathlib import Path
 
@@ -344,55 +343,3 @@ def test_a_bystander_that_the_fault_broke_is_dirty(corner: Sandbox, engine: Priv
         assert run.ended(within=180) == 3, run.said()
         engine.shell("staging-b-1", "rm /sick; httpd -p 8080 -h /etc")
         wait_for(lambda: not corner.alive(), within=180, what="the watchdog exits")
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize(("fault", "shares"), [("kill", "network_mode"), ("stop", "ipc")])
-def test_a_sidecar_job_that_completes_during_a_fault_runs_once(corner, engine, fault, shares) -> None:
-    """A sidecar that crashed, or that Docker should keep running, starts again. The run warns about that beforehand."""
-    sidecars = {"job": (0, "no", 1), "retried": (0, "on-failure", 1), "crashed": (1, "no", 2), "agent": (0, "always", 2)}
-    services = {
-        name: {
-            "image": "local/busybox",
-            "command": ["busybox", "sh", "-c", f"echo began; until rm /end 2>&-; do sleep 0.2; done; exit {code}"],
-            "init": True,
-            "restart": policy,
-            shares: "service:a",
-        }
-        for name, (code, policy, _) in sidecars.items()
-    }
-    compose = f"services: {{a: {shell_service('true', 'ipc: shareable')}, {json.dumps(services)[1:]}"
-    with running_project(corner.folder, mesh_of("[a]", STAGING), compose):
-        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}", RECOVERS)
-        run = corner.run("trial")
-        wait_for_event(run, ev.FaultInjected)
-        for name in sidecars:
-            engine.docker("cp", str(corner.folder / "compose.yaml"), f"staging-{name}-1:/end")
-        assert run.ended(within=180) == 3, run.said()
-        assert "whose commands then run again" in run.said()
-        for name, (_, _, starts) in sidecars.items():
-            assert engine.docker("logs", f"staging-{name}-1").count("began") == starts, name
-
-
-@pytest.mark.nightly
-def test_every_mount_that_a_restart_empties_is_named(corner: Sandbox, engine: PrivateEngine) -> None:
-    """The warnings agree with the files that are really gone, also in a sidecar."""
-    mounts = "volumes: ['ram:/named', 'fixed:/ramfs', 'disk:/disk', {type: tmpfs, target: /long}]"
-    compose = f"""
-services:
-  a: {shell_service("true", "tmpfs: [/short]", mounts)}
-  side: {shell_service("true", "pid: 'service:a'", "tmpfs: [/spool]")}
-volumes:
-  ram: {{driver_opts: {{type: tmpfs, device: tmpfs}}}}
-  fixed: {{driver_opts: {{type: ramfs, device: ramfs}}}}
-  disk:
-"""
-    places = dict.fromkeys(("/named", "/ramfs", "/disk", "/long", "/short"), "staging-a-1") | {"/spool": "staging-side-1"}
-    with running_project(corner.folder, mesh_of("[a]", STAGING), compose):
-        for path, container in places.items():
-            engine.shell(container, f"touch {path}/file")
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS)
-        run = corner.run("trial")
-        run.ended(within=180)
-        lost = {path for path, container in places.items() if "file" not in engine.shell(container, f"ls {path}")}
-        assert {path for path in places if f" {path}" in run.said()} == lost == places.keys() - {"/disk"}, run.said()

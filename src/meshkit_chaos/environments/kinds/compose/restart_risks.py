@@ -4,20 +4,46 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 
+from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.fault_requirements import uses_action
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
+from meshkit_chaos.environments.kinds.compose.stale_bind_mounts import check_bind_mounts
 from meshkit_chaos.plan import InjectNode, Plan
 
 
 async def find_restart_risks(
     engine: DockerEngine, containers: Mapping[str, Container], members: Collection[str], plans: Collection[Plan]
 ) -> list[str]:
-    """Return warnings about the host ports, addresses and data that members may lose when a plan restarts them."""
+    """Return warnings about the host ports, addresses and data that members may lose when a plan restarts them.
+
+    Raises EnvironmentProblem if a restart would break a member.
+    """
     volumes = (await engine.get("/volumes"))["Volumes"] or ()
     in_memory = {one["Name"] for one in volumes if (one["Options"] or {}).get("type") in {"tmpfs", "ramfs"}}
-    return list(_describe_risks(containers, members, plans, in_memory))
+    warnings = list(_describe_risks(containers, members, plans, in_memory))
+    if _may_restart(plans) and (await locate_engine(engine)).direct:
+        warnings += check_bind_mounts(_with_sidecars(containers, members))
+    return warnings
+
+
+def _may_exit(plans: Collection[Plan]) -> bool:
+    expected = any(node.step.may_exit for plan in plans for node in plan.nodes if isinstance(node, InjectNode))
+    return expected or any(uses_action(plan, "limit-memory") or uses_action(plan, "hit-process") for plan in plans)
+
+
+def _may_restart(plans: Collection[Plan]) -> bool:
+    return _may_exit(plans) or any(uses_action(plan, "start") for plan in plans)
+
+
+def _with_sidecars(containers: Mapping[str, Container], members: Collection[str]) -> dict[str, Container]:
+    """Return the members' containers, and the running ones that are restarted with them."""
+    return {
+        name: one
+        for name, one in containers.items()
+        if name in members or (one.up and any(one.shares_a_namespace_of(containers[member]) for member in members))
+    }
 
 
 def _memory_mounts(container: Container, memory_volumes: Collection[str]) -> list[str]:
@@ -39,8 +65,7 @@ def _describe_risks(
         dynamic = {key for key, network in one.networks.items() if not (network.get("IPAMConfig") or {}).get("IPv4Address")}
         return restarts and any(dynamic & containers[member].networks.keys() for member in members if exits or member != name)
 
-    exits = any(node.step.may_exit for plan in plans for node in plan.nodes if isinstance(node, InjectNode))
-    exits = exits or any(uses_action(plan, "limit-memory") or uses_action(plan, "hit-process") for plan in plans)
+    exits = _may_exit(plans)
     if limited := [
         name for name, one in containers.items() if one.up and one.facts["HostConfig"]["RestartPolicy"]["MaximumRetryCount"]
     ]:
@@ -48,7 +73,7 @@ def _describe_risks(
             f"a crash of {' or '.join(limited)} during the run uses up one of its `on-failure` retries, so Docker may not "
             "restart it later; `docker restart` resets the count"
         )
-    if not exits and not any(uses_action(plan, "start") for plan in plans):
+    if not _may_restart(plans):
         return
     stops = exits or any(uses_action(plan, "kill") or uses_action(plan, "stop") for plan in plans)
     if stops and (names := list(filter(may_take_an_address, containers))):
@@ -59,9 +84,8 @@ def _describe_risks(
     for member in members:
         if names := [name for name, one in containers.items() if one.up and one.shares_a_namespace_of(containers[member])]:
             yield f"a restart of {member} also restarts its sidecars, whose commands then run again: {', '.join(names)}"
-    for name, one in containers.items():
-        restarts = name in members or any(one.shares_a_namespace_of(containers[member]) for member in members)
-        if restarts and (paths := _memory_mounts(one, memory_volumes)):
+    for name, one in _with_sidecars(containers, members).items():
+        if paths := _memory_mounts(one, memory_volumes):
             yield f"a restart of {name} can empty its tmpfs mounts: {', '.join(paths)}"
     if names := list(filter(has_changing_port, members)):
         yield (
