@@ -1,6 +1,7 @@
-"""Adjusts the finding of a ``stay`` objective whose indicator had many short outages.
+"""Adjusts the finding of a ``stay`` objective whose indicator had outages that only the default ``tolerate`` ignores.
 
-The default ``tolerate`` is meant for one handover. A load balancer splits a lasting partial outage into many such short ones.
+The default ``tolerate`` is meant for one handover. A load balancer splits a lasting partial outage into many such short ones,
+and the revert after a short hold ends any outage in time.
 """
 
 from __future__ import annotations
@@ -39,4 +40,18 @@ def account_for_flapping(
         f"{format_duration(most)} of {format_duration(share.observed)}, which may be one lasting partial outage"
     )
     hint = "set `tolerate: 0s` to count these outages, or a longer `tolerate` to ignore them"
+    return structs.replace(result, verdict="inconclusive", sentence=sentence, hint=hint)
+
+
+def account_for_short_hold(result: Finding, objective: Objective, *, tolerated_ns: int) -> Finding:
+    """Withdraw a pass if the default tolerance hides an outage that may have lasted for nearly the whole hold."""
+    if (share := result.share) is None or (result.verdict, objective.during, objective.tolerate) != ("pass", "hold", None):
+        return result
+    if min(share.most + tolerated_ns, share.observed) <= max(share.allowed, 1 - _RARE_SHARE) * share.observed:
+        return result
+    sentence = (
+        f"it is not known whether {objective.indicator} stayed good: its outage may have lasted for the whole hold of "
+        f"{format_duration(share.observed)}"
+    )
+    hint = "lengthen the hold, sample more often, or set `tolerate`"
     return structs.replace(result, verdict="inconclusive", sentence=sentence, hint=hint)

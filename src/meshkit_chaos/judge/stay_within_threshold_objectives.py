@@ -26,7 +26,7 @@ from meshkit_chaos.judge.indicator_series import describe_bad_values, effective_
 from meshkit_chaos.judge.recovery_objectives import describe_unknown_reasons, objective_finding
 from meshkit_chaos.judge.recovery_start_points import observed_points
 from meshkit_chaos.judge.recovery_time_estimator import LONGEST_SPAN_ROUNDS
-from meshkit_chaos.judge.stay_flapping import account_for_flapping
+from meshkit_chaos.judge.stay_flapping import account_for_flapping, account_for_short_hold
 from meshkit_chaos.judge.stay_slo_phase_spans import find_phase_spans
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Share, VerdictName
 from meshkit_chaos.plan.graph_node_types import HoldNode, UntilNode
@@ -193,6 +193,7 @@ def judge_stay_over(
     if kind == "state":
         count = sum(bool(_total_overlap(one.start, one.end, spans)) for one in outages.bad)
         result = account_for_flapping(result, record, objective, indicator, outages=count, tolerated_ns=tolerated[1])
+        result = account_for_short_hold(result, objective, tolerated_ns=tolerated[1])
         verdict = result.verdict
     return (
         _downgrade_if_stale(result, record, objective, within, tolerance) if verdict == "pass" and kind == "state" else result
