@@ -2,8 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
-from small_compose_project import MESH, STAGING, mesh_of, running_project, shell_service, write_project, write_scenario
+from small_compose_project import (
+    MESH,
+    STAGING,
+    deployed,
+    mesh_of,
+    running_project,
+    shell_service,
+    write_project,
+    write_scenario,
+)
+
+from meshkit_chaos.environments.kinds.compose.driver import DRIVER
+from meshkit_chaos.faults import Impose, Lift, ProcessHit
+from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly, pytest.mark.usefixtures("engine")]
 SERVICE = "{image: local/busybox, restart: always, command: [busybox, sh, -c, 'sleep 3; httpd -f -p 8080 -h /etc; exit 1']}"
@@ -69,3 +84,26 @@ def test_a_retry_for_one_member_does_not_hide_the_crash_of_another(corner):
     write_scenario(corner.folder, step, "{recover: answers, within: 20s, settle: 1s}")
     run = corner.run("trial")
     assert (run.ended(within=180), "revert was retried" in run.said()) == (2, True), run.said()
+
+
+@pytest.mark.parametrize(("act", "observers"), [("pause", 2), ("pause", 8), ("stop", 8)])
+def test_a_measurement_during_the_revert_leaves_no_helper(tmp_path, engine, act, observers):
+    """A run checks its active faults periodically, and such a check may wait for the helper while the revert removes it."""
+    text = f"services: {{a: {shell_service('while :; do sleep 777; done')}}}"
+
+    async def work():
+        async with deployed(tmp_path, mesh_of("[a]"), text) as owner:
+            mesh = DRIVER.open(owner.state, tmp_path / "environment")
+            for layer in map(str, range(4)):
+                hit = ProcessHit(act=act, program="", arguments="^(busybox )?sleep 777")
+                await mesh.pull(Impose(member="a", condition=hit, layer=layer, lasting=Duration.parse("1m")))
+                revert = asyncio.create_task(mesh.pull(Lift(member="a", condition="hit-process", layer=layer)))
+                await asyncio.gather(revert, *(observe_until(mesh, revert) for _ in range(observers)))
+            await mesh.close()
+            assert "signals" not in engine.docker("ps", "--all")
+
+    async def observe_until(mesh, revert):
+        while not revert.done():
+            await mesh.observe()
+
+    asyncio.run(work())

@@ -29,7 +29,7 @@ def container_with(labels, *sources):
         ("/var/run/docker.sock", True),
         ("/var/run", True),
         ("/srv/engine/api", True),
-        ("/home/ann/.docker/run/docker.sock", True),
+        ("/desktop/.docker/run/docker.sock", True),
         ("/", False),
         ("/var/run/postgresql", False),
         ("", False),

@@ -244,6 +244,8 @@ async def _require_containers(engine: DockerEngine, state: EnvironmentState) -> 
     found = await containers.all()
     if missing := [name for name in containers.members if name not in found]:
         hint = f"its containers: {', '.join(found)}" if found else "`docker compose ls` lists the projects"
+        if any(name.rpartition("-")[2].isdigit() for name in found):
+            hint += "; if Compose has renumbered replicas, list these names under `members`"
         raise EnvironmentProblem(f"project {containers.project} has no container for {', '.join(missing)}", hint=hint)
     return found
 

@@ -151,7 +151,8 @@ class ComposeEnvironment:
             incidents=self._incidents,
             persistent=plan is None,
         )
-        helpers = HelperContainers(containers, image, PROCESS_SIGNALS)
+        self._signal_helpers = helpers = HelperContainers(containers, image, PROCESS_SIGNALS)
+        self._has_signalled = False
         self._processes = {name: ContainerProcessTable(name, containers, helpers, self._lifecycle) for name in self._specs}
         self._workload_access: ClientAccess | None = None
         self._actions = MemberActions(folder, description, dict, self, process_table=self._processes.__getitem__)
@@ -324,6 +325,7 @@ class ComposeEnvironment:
             case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
                 await self._actions.change(call, spec)
             case Lift(condition="hit-process"):
+                self._has_signalled = True
                 with self._incidents.acting_on(spec.name):  # the member is stopped if nothing has restarted its process
                     await self._actions.change(call, spec)
                 self._actions.forget(call)  # another measurement would need the helper container again
@@ -483,6 +485,9 @@ class ComposeEnvironment:
 
     async def close(self) -> None:
         await self._limits.close()
+        if self._has_signalled and self._plan is None:  # a measurement that overlapped the revert starts the helper again
+            with contextlib.suppress(EnvironmentProblem):
+                await self._signal_helpers.remove()
         await self._client.aclose()
         if self._workload_access is not None:
             await self._workload_access.http.aclose()
