@@ -16,6 +16,7 @@ from small_compose_project import (
     write_scenario,
 )
 
+from meshkit_chaos.environments.kinds.compose.container_processes import ContainerProcessTable
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.faults import Impose, Lift, ProcessHit
 from meshkit_chaos.slo import Duration
@@ -86,24 +87,32 @@ def test_a_retry_for_one_member_does_not_hide_the_crash_of_another(corner):
     assert (run.ended(within=180), "revert was retried" in run.said()) == (2, True), run.said()
 
 
-@pytest.mark.parametrize(("act", "observers"), [("pause", 2), ("pause", 8), ("stop", 8)])
-def test_a_measurement_during_the_revert_leaves_no_helper(tmp_path, engine, act, observers):
-    """A run checks its active faults periodically, and such a check may wait for the helper while the revert removes it."""
-    text = f"services: {{a: {shell_service('while :; do sleep 777; done')}}}"
+@pytest.mark.parametrize(("act", "members"), [("pause", "a"), ("pause", "ab"), ("stop", "a")])
+def test_a_measurement_during_the_revert_leaves_no_helper(tmp_path, engine, monkeypatch, act, members):
+    """A run checks its active faults periodically. Here, such a check reaches the helper only after the revert removed it."""
+    service = shell_service("while :; do sleep 777; done")
+    measuring, reverted, still_alive = asyncio.Event(), asyncio.Event(), ContainerProcessTable.still_alive
+
+    async def delayed(table, targets):
+        if asyncio.current_task().get_name() == "check":
+            measuring.set()
+            await reverted.wait()
+        return await still_alive(table, targets)
 
     async def work():
-        async with deployed(tmp_path, mesh_of("[a]"), text) as owner:
+        async with deployed(tmp_path, mesh_of("[a, b]"), f"services: {{a: {service}, b: {service}}}") as owner:
             mesh = DRIVER.open(owner.state, tmp_path / "environment")
-            for layer in map(str, range(4)):
-                hit = ProcessHit(act=act, program="", arguments="^(busybox )?sleep 777")
-                await mesh.pull(Impose(member="a", condition=hit, layer=layer, lasting=Duration.parse("1m")))
-                revert = asyncio.create_task(mesh.pull(Lift(member="a", condition="hit-process", layer=layer)))
-                await asyncio.gather(revert, *(observe_until(mesh, revert) for _ in range(observers)))
+            hit = ProcessHit(act=act, program="", arguments="^(busybox )?sleep 777")
+            for member in members:
+                await mesh.pull(Impose(member=member, condition=hit, layer="hit", lasting=Duration.parse("1m")))
+            check = asyncio.create_task(mesh.observe(), name="check")
+            await measuring.wait()
+            for member in members:
+                await mesh.pull(Lift(member=member, condition="hit-process", layer="hit"))
+            reverted.set()
+            await check
             await mesh.close()
             assert "signals" not in engine.docker("ps", "--all")
 
-    async def observe_until(mesh, revert):
-        while not revert.done():
-            await mesh.observe()
-
+    monkeypatch.setattr(ContainerProcessTable, "still_alive", delayed)
     asyncio.run(work())
