@@ -17,6 +17,14 @@ _LOOPBACK: Final = r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0)"
 _HEALTH_URL: Final = re.compile(rf"""(?:curl|wget)\b.*?[\s"'](?:http://)?{_LOOPBACK}(?::(\d+))?(/[\w./-]*)?(?![^\s"';|])""")
 """Matches no URL with a user or a query, because either may contain a password."""
 _REQUEST_OPTIONS: Final = re.compile(r" (-[a-zA-Z]*[uHXd]|--(user|header|http-user|request|data|post))")
+_PIPE: Final = re.compile(r"(?<!\|)\|(?!\|)")
+_GREP: Final = re.compile(r"""\s*grep(?: -[qsF]+)* (?:'([\w": =-]+)'|"([\w: =-]+)"|(\w+))\s*(?:\|\| *exit 1)?\s*""")
+"""Matches a search for literal text."""
+_USUAL_HEADERS: Final = (
+    "HTTP/1.1 200 OK Service Unavailable Server Date Content-Type text/plain application/json Content-Length Connection close "
+    "keep-alive Set-Cookie Access-Control-Allow-Credentials true Upgrade x-envoy-upstream"
+)
+"""A TCP check also searches the response's headers, so it cannot expect text that often occurs there."""
 _HEALTH_PORT: Final = re.compile(rf"{_LOOPBACK}[: /](\d+)")
 _PORT_SETTINGS: Final = r"port|listen|listen-addr(?:ess)?|(?:HTTP_|SERVER_)?PORT|(?!\w*ADVERTISED)\w*LISTEN(?:ERS|_ADDR|_PORT)?"
 _HEADER: Final = """\
@@ -64,6 +72,15 @@ def add_starter_scenarios(draft: Draft) -> None:
     paths = {_health_path(one) for one in members}
     path = paths.pop() if len(paths) == 1 else ""
     kind, request = ("http", {"url": f"http://{_ADDRESS}{path}"}) if path else ("tcp", {"address": _ADDRESS})
+    if path and (expected := _expected_text(members)):
+        send = f"GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n"
+        kind, request = "tcp", {"address": _ADDRESS, "send": send, "expect": expected}
+        draft.notes.append(f"as in the health check, a response must contain {expected!r}")
+    elif names := ", ".join(one.name for one in members if _PIPE.search(one.health_check)):
+        draft.notes.append(
+            f"the health check of {names} examines the response, but the probe all-up does not, so a scenario can pass while "
+            "a member is unhealthy; add `path` and `equals` to an `http` check, or `send` and `expect` to a `tcp` check"
+        )
     if all(one.health_check for one in members):
         draft.notes.append("a member is ready when its Compose health check passes")
     else:
@@ -112,6 +129,14 @@ def _health_path(service: Service) -> str:
     """Return the path that a service's health check requests, or "" unless that is a plain GET request."""
     found = _HEALTH_URL.search(service.health_check)
     return found[2] or "/" if found and not _REQUEST_OPTIONS.search(service.health_check) else ""
+
+
+def _expected_text(members: list[Service]) -> str:
+    """Return the text that all health checks search their response for with ``grep``, or "" if a probe cannot do the same."""
+    searches = (_GREP.fullmatch(_PIPE.split(one.health_check, maxsplit=1)[-1]) for one in members)
+    texts = {"".join(found.groups("")) if found else "" for found in searches}
+    text = texts.pop() if len(texts) == 1 else ""
+    return "" if text in _USUAL_HEADERS or text.isdigit() else text
 
 
 def find_port(service: Service) -> int:
