@@ -1,6 +1,6 @@
 """Finds the containers that can use the Docker API, such as Traefik, Watchtower or a backup job that stops a database.
 
-Such programs select containers by label or image, so they cannot tell a run's copy from the team's own stack.
+Such programs select containers by label or image, so they cannot distinguish a run's copy from the team's own stack.
 """
 
 from __future__ import annotations
