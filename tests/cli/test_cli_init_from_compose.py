@@ -204,24 +204,3 @@ def test_the_working_directory_stays_that_of_init(source: str, tmp_path: Path, m
     for dry_run in (True, False):
         (mount,) = asyncio.run(ComposeProject(state, dry_run=dry_run).read_files())["services"]["r1"]["volumes"]
         assert Path(mount["source"]).resolve() == tmp_path / "www"
-
-
-@pytest.mark.parametrize(
-    ("rest", "expected", "warns"),
-    [
-        ("| grep -q UP", "UP", False),
-        ("""| grep -F '"status":"green"' || exit 1""", '"status":"green"', False),
-        ('|grep "in sync"', "in sync", False),
-        ("| grep -q OK", None, True),
-        ("| grep -vq DOWN", None, True),
-        ("| grep -E 'green|yellow'", None, True),
-        ("| jq -e .ready", None, True),
-        ("|| exit 1", None, False),
-    ],
-)
-def test_a_condition_on_the_health_response_is_copied_or_named(rest: str, expected: str | None, warns: bool) -> None:
-    """A member that responds with status 200 may still be unhealthy."""
-    made = init(several("web", 2, "shop", healthcheck={"test": f"curl -s http://localhost:81/health {rest}"}), "--format=json")
-    indicators = load_scenarios_alone(Path("chaos/chaos-scenarios.yaml")).scenarios[0].indicators
-    (check,) = (one.probe.check for one in indicators if one.probe)
-    assert (getattr(check, "expect", None), "examines the response" in made.out) == (expected, warns)

@@ -129,7 +129,8 @@ def test_changed_binary_needs_accept_option(mesh: FileMesh, golden) -> None:
     recovery = command("recover", "files")
     assert (recovery.code, "--accept" in recovery.out) == (3, True)
     assert recovery.out == golden
-    assert command("recover", "files", "--accept").code == 0
+    accepted = command("recover", "files", "--accept")
+    assert (accepted.code, "accepted" in accepted.out, "rolled back" in accepted.out) == (0, True, False)
     assert load_quarantine(environment_folder("files")) is None
 
 

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import json
+import re
+
 import pytest
 from echo_system import URL, EchoSystem, container, service, step, workload
+from pack_projects import init_as_viewer
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 nightly = pytest.mark.nightly
@@ -167,3 +171,20 @@ def test_a_pre_stop_sleep_does_not_fail_a_crash(namespace, fault, limit, code):
     system.describe(step(fault, "4s"), scenario=scenario, file={"indicators": {"up": up}}, lever_timeout="6s")
     assert (system.run("run"), "preStop sleep" in system.output) == (code, fault == "kill"), system.output
     assert "→ invalid" not in system.output
+
+
+@nightly
+@pytest.mark.parametrize(("kind", "unready_s", "code"), [("StatefulSet", 20, 1), ("Deployment", 20, 1), ("StatefulSet", 1, 0)])
+def test_a_starter_scenario_measures_an_exec_readiness_probe(namespace, kind, unready_s, code):
+    """The member accepts connections long before its pod is Ready."""
+    script = f"(sleep {unready_s}; : >/ready) & exec python3 -m http.server 8000"
+    probe = {"exec": {"command": ["sh", "-c", "test -e /ready"]}, "periodSeconds": 1, "timeoutSeconds": 5}
+    system = EchoSystem(namespace, workload(container(command=["sh", "-c", script], readinessProbe=probe), kind=kind))
+    namespace.wait_ready(f"{kind.lower()}/echo")
+    init_as_viewer(namespace, system.folder, f"--from={kind.lower()}/echo")
+    file = system.folder / "chaos-scenarios.yaml"
+    file.write_text(re.sub(r"all-ready, within: \d+s", "all-ready, within: 12s", file.read_text()))
+    assert system.run("run", "--tag=smoke", "--out=out", KUBECONFIG=str(namespace.kubeconfig)) == code, system.output
+    (verdict,) = (json.loads(one.read_text()) for one in system.folder.glob("out/runs/*/*/verdict.json"))
+    assert [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"] == ["recover-all-ready"] * code
+    system.assert_nothing_left()

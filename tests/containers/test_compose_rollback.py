@@ -228,9 +228,10 @@ def test_a_dirty_project_that_was_removed_can_be_forgotten(corner: Sandbox) -> N
         run = corner.run("trial")
         wait_for_event(run, ev.FaultInjected)
     assert run.ended(within=180) == 3, run.said()
-    code, printed, said = corner.command("recover", "mesh", "--accept", "--wait=2m", within=180)
     folder = corner.folder / "state/environments/mesh"
-    assert (code, f"remove {folder} " in printed + said) == (3, True), printed + said
+    for target in ("mesh", str(run.out)):
+        code, printed, said = corner.command("recover", target, "--accept", "--wait=2m", within=180)
+        assert (code, f"remove {folder} " in printed + said) == (3, True), printed + said
     shutil.rmtree(folder)
     wait_for(lambda: not corner.alive(), within=90, what="the watchdog exits")
 

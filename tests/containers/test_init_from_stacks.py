@@ -5,6 +5,7 @@ Each verdict is compared with the logs of the system itself.
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 from pathlib import Path
@@ -12,6 +13,7 @@ from pathlib import Path
 import pytest
 from lab_runs import Sandbox
 from private_docker_engine import PrivateEngine
+from small_compose_project import shell_service
 from stack_images import make_image
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
@@ -83,3 +85,28 @@ def test_starter_scenarios_find_brokers_that_need_every_controller(corner: Sandb
     logs = init_and_run(corner, "brokers", code=int(broken), selection="controller-killed" if broken else "--tag=smoke")
     assert len(re.findall(r"(?m)\bstarted$", logs)) == 7
     assert ("lost the quorum" in logs) == broken
+
+
+@pytest.mark.parametrize(
+    ("check", "unhealthy_s", "code"),
+    [
+        ("wget -qO- http://localhost:8080/state | grep -vq DOWN", 12, 1),
+        ("grep -E 'UP|OK' /etc/state", 12, 1),
+        ("test UP = `cat /etc/state`", 9999, 1),
+        ("grep UP /etc/state", 1, 0),
+    ],
+)
+def test_a_starter_scenario_measures_the_health_check(corner: Sandbox, check: str, unhealthy_s: int, code: int) -> None:
+    """After a crash, the member responds at once, but its health check fails for a while."""
+    script = f"echo DOWN >/etc/state; mkdir /started || sleep {unhealthy_s}; echo UP >/etc/state"
+    web = shell_service(
+        script, "expose: [8080]", "scale: 2", f'healthcheck: {{test: [CMD, busybox, sh, -c, "{check}"], interval: 1s}}'
+    )
+    (corner.folder / "compose.yaml").write_text(f"services: {{web: {web}}}")
+    assert corner.command("init", "chaos", "--from=compose.yaml")[0] == 0
+    file = corner.folder / "chaos/chaos-scenarios.yaml"
+    file.write_text(file.read_text().replace("32s", "7s").replace("92s", "20s"))
+    run = corner.start("run", "--tag=smoke", "--out=out", cwd=file.parent)
+    assert run.ended(within=200) == code, run.said() + run.printed()
+    (verdict,) = (json.loads(one.read_text()) for one in file.parent.glob("out/runs/*/*/verdict.json"))
+    assert [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"] == ["recover-all-ready"] * code

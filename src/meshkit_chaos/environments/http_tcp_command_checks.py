@@ -28,6 +28,7 @@ from meshkit_chaos.network.member_http_clients import READ_ONLY_REQUEST
 from meshkit_chaos.network.pausable_request_timeout import MemberTimeout, report_tool_failure
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 from meshkit_chaos.slo.json_path import ABSENT, dotted_key_hint, value_at
+from meshkit_chaos.slo.probe import ReadyCheck
 
 _MAX_RESPONSE_BYTES: Final = 1024 * 1024
 _CHUNK_BYTES: Final = 65536
@@ -134,6 +135,8 @@ async def run_check(
                     return await _run_tcp_check(check, reach, received)
                 case CommandCheck():
                     return await _run_command_check(check, marker, reach, folder)
+                case ReadyCheck():
+                    return not_checked("only Compose and Kubernetes report whether a member is ready")
     except TimeoutError:
         detail = f"no complete response within {timeout}: {_excerpt(received)}" if received else f"no response within {timeout}"
         return CheckResult(False, detail)

@@ -12,6 +12,7 @@ import msgspec
 
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Check, CommandCheck, HttpCheck, TcpCheck
+from meshkit_chaos.slo.probe import ReadyCheck
 
 _PLACEHOLDER: Final = re.compile(r"\$\{([^{}]*)\}")
 _PORT: Final = re.compile(r":(?:\d|\$\{)")
@@ -70,3 +71,5 @@ def map_check_strings(check: Check, transform: Callable[[str], str]) -> Check:
             )
         case CommandCheck():
             return CommandCheck(argv=tuple(map(transform, check.argv)))
+        case ReadyCheck():
+            return check

@@ -218,19 +218,29 @@ def _recover_run(
         message = f"{_RUN_IN_PROGRESS}, or its lease has not expired yet; add `--wait 2m` to wait for that"
         return RecoveredRun(run=run, left=("the run is still in progress",), message=message)
     except ChaosError as error:
-        return RecoveredRun(run=run, left=(error.message,), message=f"cannot recover: {error.message} {error.hint}".rstrip())
+        return RecoveredRun(
+            run=run, left=(error.message,), message="; ".join(filter(None, (f"cannot recover: {error.message}", error.hint)))
+        )
     if outcome.left:
         hint = (
             "; if the new build was deployed on purpose, add --accept"
             if any(one.endswith(BUILD_DIFFERENCES) for one in outcome.left)
             else "; restore that by hand and recover again, or add --accept to keep the change"
             if any(one.endswith(SETTING_DIFFERENCE) for one in outcome.left)
-            else f"; start the members and recover again, or remove {environment} if the system no longer exists"
-            if options.accept and environment is not None
+            else f"; start the members and recover again, or remove {folder} if the system was removed or renumbered"
+            if options.accept and (folder := environment or _find_state_directory(run))
             else ""
         )
         return RecoveredRun(run=run, left=outcome.left, message=f"still wrong: {'; '.join(outcome.left)}{hint}", seen=True)
+    if outcome.accepted:
+        return RecoveredRun(run=run, message="accepted the current state; any remaining change stays")
     return RecoveredRun(run=run, message="rolled back; the environment is clean" if outcome.acted else "nothing to roll back")
+
+
+def _find_state_directory(run: Path) -> Path | None:
+    """Return the state directory of a run's environment, unless the run deployed that environment itself."""
+    started = read_events(run).started
+    return environment_folder(started.environment_id) if started is not None and not started.deployed else None
 
 
 def _roll_back(run: Path, environment: Path | None, options: RecoverCommandOptions, *, known_dirty: bool) -> RecoveryResult:

@@ -200,7 +200,7 @@ def _check_memory_limit_reached(aim: Aim, reading: Reading) -> str | None:
         return None
     if reading.unmeasured:
         return NOT_MEASURED + reading.unmeasured
-    return "the member never reached its memory limit, because it did not need more memory; lower `left`"
+    return "the member never reached its memory limit, because it did not need more memory; add load or lower `left`"
 
 
 MEMORY_PRESSURE: Final = Fault(

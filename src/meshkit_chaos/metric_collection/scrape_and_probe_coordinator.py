@@ -33,7 +33,7 @@ from meshkit_chaos.run_journal.sample_data_types import Round
 from meshkit_chaos.run_journal.sample_rows import TimedSamples
 from meshkit_chaos.scenario.metrics_server_settings import TlsFiles
 from meshkit_chaos.slo import CheckResult, CommandCheck, Duration, Indicator, Probe
-from meshkit_chaos.slo.probe import WorkloadCheck
+from meshkit_chaos.slo.probe import ReadyCheck, WorkloadCheck
 
 _NAME_CHECK_ROUNDS: Final = frozenset(4**power for power in range(1, 12))
 """The rounds after which to search for misspelled metric names. Some metrics appear only with their first event."""
@@ -108,7 +108,9 @@ class Sampler:
         ranges = [query for text, query in self._queries.items() if "[" in text]
         # Extra samples would bias averages over a range, and commands are expensive.
         self._fixed_rate = {source for query in ranges for source in find_query_sources(query, by_name)}
-        self._fixed_rate |= {probe.name for probe in probes if isinstance(probe.check, CommandCheck | WorkloadCheck)}
+        self._fixed_rate |= {
+            probe.name for probe in probes if isinstance(probe.check, CommandCheck | ReadyCheck | WorkloadCheck)
+        }
         self._fixed_rate |= {probe.name for probe in probes if probe.fixed_rate}
         self._external, self._annotator = external, annotator
         self._machine_sampler = MachineSampler(machine, clock=clock, on_round=self._on_round) if machine is not None else None

@@ -26,6 +26,7 @@ from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
 from meshkit_chaos.scenario.model import STEP_TARGET, FaultStep, Scenario
 from meshkit_chaos.scenario.step_count import MAX_STEPS, count_expanded_steps
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.probe import ReadyCheck
 
 _TARGET_MEMBERS_HINT = "target members instead, or choose another fault"
 
@@ -60,11 +61,22 @@ def find_plan_rejections(
         *kind_of(environment).find_rejections(scenario, environment),
         *_check_metrics_source(scenario, environment),
         *_check_workloads(scenario, environment),
+        *_check_ready_probes(scenario, environment),
     ]
     if (number := count_expanded_steps(scenario.steps)) > MAX_STEPS:
         return (*found, PlanRejection(reason=f"with all repetitions the run has {number} steps; expected at most {MAX_STEPS}"))
     nodes = compile_steps(scenario.steps, members=capabilities.members, seed=seed)
     return (*found, *_check_graph(nodes, capabilities, limit))
+
+
+def _check_ready_probes(scenario: Scenario, environment: EnvironmentDescription) -> Iterable[PlanRejection]:
+    """Yield a rejection for each probe that reads a status that the environment does not have."""
+    for indicator in scenario.indicators:
+        if indicator.probe and isinstance(indicator.probe.check, ReadyCheck) and not kind_of(environment).reports_readiness:
+            yield PlanRejection(
+                reason=f"the probe {indicator.name} sets `ready`, but kind {environment.kind} has no health status to read",
+                hint="use an `http`, `tcp` or `command` check, or an environment of kind `compose` or `kubernetes`",
+            )
 
 
 def _check_workloads(scenario: Scenario, environment: EnvironmentDescription) -> Iterable[PlanRejection]:

@@ -188,7 +188,7 @@ def _describe_verification(event: ev.EnvironmentVerified) -> EventDescription:
 def _describe_rollback(event: ev.RollbackFinished) -> EventDescription:
     """Describe a finished rollback, with any faults that were not reverted."""
     if event.left:
-        return EventDescription("rollback", f"not reverted: {', '.join(event.left)}", "alarm")
+        return EventDescription("rollback", f"the revert did not complete: {', '.join(event.left)}", "alarm")
     return EventDescription("rollback", "all faults are reverted")
 
 

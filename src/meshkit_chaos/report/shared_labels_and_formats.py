@@ -43,7 +43,7 @@ VERDICT_MEANINGS: Final[dict[VerdictName, str]] = {
     "not-run": "never started",
 }
 ENVIRONMENT_STATES: Final[dict[EnvironmentName, str]] = {
-    "clean": "clean: each fault was rolled back, and that was verified",
+    "clean": "clean: no fault remains, and that was verified",
     "dirty": "dirty: the rollback did not restore it",
     "unknown": "unknown: the rollback was not verified",
     "untouched": "untouched: nothing was injected",

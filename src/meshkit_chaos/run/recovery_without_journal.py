@@ -40,7 +40,7 @@ async def accept_current_state(folder: Path) -> RecoveryResult:
             await environment.close()
         if not problems:
             mark_accepted(folder)
-        return RecoveryResult(acted=not problems, left=problems)
+        return RecoveryResult(acted=not problems, left=problems, accepted=not problems)
 
 
 async def recover_without_journal(folder: Path, run_folder: Path, *, known_dirty: bool) -> RecoveryResult:

@@ -41,12 +41,13 @@ class RecoveryResult:
     """The result of rolling back a run or recovering an environment.
 
     ``acted``: whether there was anything to do. ``left``: the remaining problems, empty if everything is restored.
-    ``unwritten``: the part of ``left`` that only concerns writing the journal.
+    ``unwritten``: the part of ``left`` that only concerns writing the journal. ``accepted``: changes were kept on purpose.
     """
 
     acted: bool
     left: tuple[str, ...] = ()
     unwritten: tuple[str, ...] = ()
+    accepted: bool = False
 
     @property
     def members_restored(self) -> bool:

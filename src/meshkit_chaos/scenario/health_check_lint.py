@@ -8,6 +8,7 @@ from typing import Final
 
 from meshkit_chaos.scenario.placeholder_validation import TemplateNames, template_problem
 from meshkit_chaos.slo import Check, CommandCheck, HttpCheck, TcpCheck
+from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.yaml_loading.problem_collector import Location
 
 _URL_PREFIXES: Final = ("http://", "https://", "${")
@@ -56,3 +57,5 @@ def templated_strings(check: Check, at: Location) -> Iterator[tuple[Location, st
         case CommandCheck():
             for position, argument in enumerate(check.argv):
                 yield at.child("command", position), argument
+        case ReadyCheck():
+            pass

@@ -17,7 +17,7 @@ from meshkit_chaos.scenario.environment_kinds.registry import KINDS, file_format
 from meshkit_chaos.scenario.environment_kinds.yaml_schema_selection import describe_kinds
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import CheckText
 from meshkit_chaos.scenario.yaml_schema.scenario_tests import TestsText
-from meshkit_chaos.scenario.yaml_schema.scenarios import ScenariosText
+from meshkit_chaos.scenario.yaml_schema.scenarios import ProbeText, ScenariosText
 from meshkit_chaos.yaml_loading.field_validator_annotations import TYPE_TITLE_KEY
 from meshkit_chaos.yaml_loading.strict_model import StrictModel, core_schema_of
 
@@ -42,7 +42,7 @@ def json_schema(document: DocumentKind) -> dict[str, Any]:
     definitions = schema["definitions"]
     for name in _CHECK_MODELS:
         if (check := definitions.get(_definition_name(name))) is not None:
-            check["oneOf"] = [{"required": [key]} for key in CheckText.CHECKS]
+            check["oneOf"] = [{"required": [key]} for key in (ProbeText if name == "ProbeText" else CheckText).CHECKS]
     for name, keys in _alternative_keys(StrictModel):
         if (found := definitions.get(name)) is not None:
             found["oneOf"] = [{"required": [key]} for key in keys]

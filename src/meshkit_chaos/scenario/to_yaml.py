@@ -33,7 +33,7 @@ from meshkit_chaos.scenario.model import (
     WaitStep,
 )
 from meshkit_chaos.slo import Check, CommandCheck, Duration, HttpCheck, Indicator, Objective, Probe, Ratio, TcpCheck
-from meshkit_chaos.slo.probe import WorkloadCheck
+from meshkit_chaos.slo.probe import ReadyCheck, WorkloadCheck
 from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
 
@@ -200,6 +200,8 @@ def _dump_check(check: Check) -> YamlMapping:
             return {"tcp": {"address": check.address} | exchange}
         case CommandCheck():
             return {"command": list(check.argv)}
+        case ReadyCheck():
+            return {"ready": True}
         case _:
             assert_never(check)
 

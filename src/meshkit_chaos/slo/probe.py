@@ -61,7 +61,11 @@ class CommandCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="co
     argv: tuple[str, ...]
 
 
-Check = HttpCheck | TcpCheck | CommandCheck
+class ReadyCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="ready"):
+    """A check that reads Docker's health status of a member, or the Ready condition of its pod. Only probes use it."""
+
+
+Check = HttpCheck | TcpCheck | CommandCheck | ReadyCheck
 
 
 class WorkloadCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="workload"):

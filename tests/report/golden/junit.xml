@@ -29,7 +29,7 @@
       <system-out>repeat 0 (run 01JD0000000000000000000001): the run completed; 2 objectives met, 2 validity checks passed</system-out>
     </testcase>
     <testcase classname="leader-killed [etcd-3]" name="environment" time="0.000">
-      <system-out>clean: each fault was rolled back, and that was verified</system-out>
+      <system-out>clean: no fault remains, and that was verified</system-out>
     </testcase>
     <system-out>both objectives were met
 informational, does not affect the verdict: few-failures: fail: failed-proposals was out of its band (&lt;= 0.5) for 12% of the hold phase.</system-out>
@@ -64,7 +64,7 @@ repeat 0 (run 01JD0000000000000000000002): fail [6.93–7.19 s, limit 5 s]: lead
       <system-out>repeat 0 (run 01JD0000000000000000000002): the run completed; leaders was back in its band (== 1) only 6.93 s to 7.19 s after the injection; the limit is 5 s.</system-out>
     </testcase>
     <testcase classname="leader-killed-under-load [etcd-3]" name="environment" time="0.000">
-      <system-out>clean: each fault was rolled back, and that was verified</system-out>
+      <system-out>clean: no fault remains, and that was verified</system-out>
     </testcase>
     <system-out>leader-returns: 6.93 s to 7.19 s, the limit is 5 s
 informational, does not affect the verdict: few-failures: fail: failed-proposals was out of its band (&lt;= 0.5) for 12% of the hold phase.</system-out>

@@ -7,7 +7,8 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from meshkit_chaos.authoring.from_compose.draft import Draft, format_flow
-from meshkit_chaos.authoring.from_compose.starter_scenarios import add_scenario_file, find_port
+from meshkit_chaos.authoring.from_compose.starter_file import add_scenario_file
+from meshkit_chaos.authoring.from_compose.starter_scenarios import find_port
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Snapshot
 from meshkit_chaos.authoring.from_kubernetes.containers import Container, reference_of
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig, name_of
@@ -56,7 +57,19 @@ def add_starter_scenarios(draft: Draft, members: Sequence[Container], snapshot: 
         draft.keys["tls"] = {"insecure": True}
         draft.notes.append("like the kubelet, the probes do not verify certificates; see `tls`")
     recover_s = _RECOVER_S + max(one.health_delay_s for one in members)
-    add_scenario_file(draft, system="workload", check=format_flow(check)[1:-1], path=probe.get("path", ""), recover_s=recover_s)
+    has_probes = any(
+        spec.keys() & {"readinessProbe", "startupProbe"}
+        for one in members
+        for spec in (*one.pod["spec"]["containers"], *one.pod["spec"].get("initContainers", ()))
+    )
+    add_scenario_file(
+        draft,
+        system="workload",
+        check=format_flow(check)[1:-1],
+        path=probe.get("path", ""),
+        recover_s=recover_s,
+        ready_s=recover_s if has_probes else 0,
+    )
     _add_service_scenario(draft, members[0], snapshot, probe=probe, recover_s=recover_s)
 
 

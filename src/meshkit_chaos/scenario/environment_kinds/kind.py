@@ -44,6 +44,8 @@ class EnvironmentKind:
     """
     runs_workloads = False
     """Whether the driver's environments implement ``RunsWorkloads``."""
+    reports_readiness = False
+    """Whether the platform checks its members itself, so that a probe can set ``ready``."""
     reports_exits_late = False
     """Whether the exit of a member is reported after an unknown delay, so that a hold may begin before it is recorded."""
     has_unlisted_services = False

@@ -8,6 +8,7 @@ from typing import Annotated, Any, ClassVar, Final
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.slo import Check, CommandCheck, HttpCheck, TcpCheck
+from meshkit_chaos.text_formatting import format_list
 from meshkit_chaos.yaml_loading.field_types import Line, Scalar, Text, describe_value, optional_key, required_key
 from meshkit_chaos.yaml_loading.field_validator_annotations import Field, JsonSchemaType, PlainValidator, model_validator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field, build_value
@@ -161,11 +162,11 @@ class CheckText(StrictModel):
 
     @model_validator(mode="after")
     def _require_one_check_type(self) -> CheckText:
-        """Reject a check that does not set exactly one of the YAML keys ``http``, ``tcp`` and ``command``."""
+        """Reject a check that does not set exactly one of the YAML keys in ``CHECKS``."""
         given = [name for name in self.CHECKS if getattr(self, name) is not None]
         if len(given) == 1:
             return self
-        message = f"expected one of http, tcp and command, got {' and '.join(given) or 'none of them'}"
+        message = f"expected one of {format_list(self.CHECKS)}, got {' and '.join(given) or 'none of them'}"
         raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": ""})
 
     def value(self) -> Check:

@@ -25,7 +25,8 @@ from meshkit_chaos.scenario.model import (
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import CheckText
 from meshkit_chaos.scenario.yaml_schema.objectives import InvariantText, ObjectiveText
 from meshkit_chaos.scenario.yaml_schema.workloads import WorkloadText
-from meshkit_chaos.slo import Indicator, Probe
+from meshkit_chaos.slo import Check, Indicator, Probe
+from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.yaml_loading.field_types import (
     TAG_PREFIX,
     BandText,
@@ -54,9 +55,16 @@ PositiveCount = Annotated[int, Field(ge=1, le=1000)]
 class ProbeText(CheckText):
     """A health check that runs against every member at a fixed interval, during the whole run."""
 
+    CHECKS: ClassVar[tuple[str, ...]] = (*CheckText.CHECKS, "ready")
+
+    ready: Literal[True] | None = optional_key(
+        "Send no request, and read whether Docker reports the container as healthy, or Kubernetes reports the pod as Ready. "
+        "That status lags behind the member by up to several intervals of its health check."
+    )
     every: PositiveDuration | None = optional_key(
         "How often each member is probed. While the indicator is bad, probes run up to ten times as often, but at most every "
-        "50ms, unless a query reads a range of the probe's series. A command check runs at most once per second.",
+        "50ms, unless a query reads a range of the probe's series. A `command` or `ready` check runs at most once per "
+        "second.",
         default=field_default(Probe.every),
         examples=["100ms"],
     )
@@ -80,6 +88,9 @@ class ProbeText(CheckText):
         "the default is `all`.",
         default="any",
     )
+
+    def value(self) -> Check:
+        return ReadyCheck() if self.ready else super().value()
 
 
 class IndicatorText(StrictModel):

@@ -19,7 +19,7 @@ from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES_OF_AN
 from meshkit_chaos.scenario.promql_static_analysis import InvalidQuery, QueryFacts, analyse_query
 from meshkit_chaos.scenario.yaml_schema.scenarios import IndicatorText, ProbeText
 from meshkit_chaos.slo import Band, CommandCheck, Duration, HttpCheck, Indicator, Probe
-from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE, WorkloadCheck
+from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE, ReadyCheck, WorkloadCheck
 from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value, field_default
 from meshkit_chaos.yaml_loading.problem_collector import Location
@@ -247,7 +247,7 @@ def _default_need(text: ProbeText, environment: EnvironmentDescription | None) -
 
     Behind a load balancer, ``any`` would let the requests that reach a healthy member hide those that fail.
     """
-    if isinstance(check := text.value(), CommandCheck):
+    if isinstance(check := text.value(), CommandCheck | ReadyCheck):
         return "any"
     address = check.url if isinstance(check, HttpCheck) else check.address
     if environment is not None and environment.network and not text.asked_from and _LOOPBACK.match(address):
@@ -337,11 +337,14 @@ def _build_probe(name: str, text: ProbeText, *, at: Location, context: LintConte
     lint_check(check, at=at, known=context.known_templates)
     if text.asked_from is not None and context.environment is not None:
         lint_client_name(text.asked_from, context.environment, at=at.child("from"))
-    is_command = isinstance(check, CommandCheck)
-    every = text.every or (_MIN_COMMAND_INTERVAL if is_command else field_default(Probe.every))
-    fastest = _MIN_COMMAND_INTERVAL if is_command else _MIN_PROBE_INTERVAL
+    if text.asked_from is not None and text.ready:
+        message = "`from` cannot be combined with `ready`, which sends no request"
+        at.child("from").report("MC014", message, hint="remove `from`", of_key=True)
+    is_expensive = isinstance(check, CommandCheck | ReadyCheck)
+    every = text.every or (_MIN_COMMAND_INTERVAL if is_expensive else field_default(Probe.every))
+    fastest = _MIN_COMMAND_INTERVAL if is_expensive else _MIN_PROBE_INTERVAL
     if every < fastest:
-        what = "a command" if is_command else "a probe"
+        what = "a `ready` check" if text.ready else "a command" if is_expensive else "a probe"
         at.child("every").report(
             "MC119", f"running {what} every {every} is too often; the shortest interval is {fastest}", hint=f"write {fastest}"
         )

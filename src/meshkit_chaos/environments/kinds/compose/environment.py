@@ -31,7 +31,7 @@ from meshkit_chaos.environments.kinds.compose.docker_installation_discovery impo
 from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.fault_requirements import affects_everyone, prepare_helper_image, uses_action
-from meshkit_chaos.environments.kinds.compose.health_status import find_unchecked, wait_until_checked
+from meshkit_chaos.environments.kinds.compose.health_status import find_unchecked, read_health, wait_until_checked
 from meshkit_chaos.environments.kinds.compose.helper_containers import PROCESS_SIGNALS, HelperContainers
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     open_containers,
@@ -88,6 +88,7 @@ from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
+from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.slo.workload import Workload
 
 
@@ -384,6 +385,8 @@ class ComposeEnvironment:
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         """Run a check against a member from this machine, which no network fault affects."""
+        if isinstance(check, ReadyCheck):
+            return await read_health(self.containers, member)
         values = self._spec(member).values
         if isinstance(check, CommandCheck):
             try:

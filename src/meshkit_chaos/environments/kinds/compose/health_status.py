@@ -1,4 +1,4 @@
-"""Waits for Docker's health status after a run. Proxies and ``depends_on`` rely on it, and it lags by up to one interval."""
+"""Reads and waits for Docker's health status. Proxies and ``depends_on`` rely on it, and it lags by up to one interval."""
 
 from __future__ import annotations
 
@@ -7,15 +7,29 @@ import contextlib
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
+from meshkit_chaos.environments.http_tcp_command_checks import not_checked
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.fault_requirements import print_progress
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.slo import Duration
+from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch
+from meshkit_chaos.slo import CheckResult, Duration
 
 _POLL_INTERVAL_S: Final = 0.5
 _MAX_AWAITED_INTERVAL_NS: Final = 60 * 10**9
 _MIN_TIMEOUT_S: Final = 120
 """With Docker's defaults, a container becomes unhealthy after three checks, 30 s apart."""
+
+
+async def read_health(containers: ProjectContainers, member: str) -> CheckResult:
+    """Return whether a member is running and healthy. The result is unknown if the Engine does not respond."""
+    try:
+        with pause_stopwatch("the Docker Engine"):
+            container = await containers.find(member)
+    except EnvironmentProblem as error:
+        return not_checked(error.message)
+    if container is None or not container.up or container.paused:
+        return CheckResult(False, "the container is stopped or paused")
+    return CheckResult(container.health == "healthy", f"Docker reports the health status {container.health}")
 
 
 def find_unchecked(containers: Mapping[str, Container], names: Collection[str]) -> list[str]:

@@ -209,6 +209,13 @@ class WorkloadPods:
                 raise EnvironmentProblem(self.describe_missing(group))
         return self.last
 
+    async def fetch_pod(self, member: str) -> MemberPod | None:
+        """Fetch a member's current pod. All pods are listed only if another one may have taken its place."""
+        known = self.last.get(member)
+        if known and (raw := await self._api.find(known.path)) and (pod := MemberPod(raw, known.container)).ready:
+            return pod
+        return (await self.fetch_pods()).get(member)
+
     async def require_pod(self, member: str) -> MemberPod:
         """Fetch a member's current pod. Raises EnvironmentProblem if it has none."""
         if (pod := (await self.fetch_pods()).get(member)) is None:

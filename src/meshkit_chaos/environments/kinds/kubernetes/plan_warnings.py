@@ -123,7 +123,7 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         yield describe_delayed_kill(pod)
     if step.fault == "port-blocked":
         yield "a blocked port stays open to probes, workloads and pods that the environment file does not list"
-    if step.parameters.get("links") == "everyone":
+    if step.parameters.get("links") == "everyone" and step.fault != "dns-failure":
         yield "`links: everyone` covers only members and dependencies; list any proxy between them under `dependencies`"
     if mesh.helper_image and step.fault in {"kill", "stop", "restart"} and pod.restarts and not vary_resources(pod):
         yield (

@@ -6,7 +6,12 @@ from pathlib import Path
 
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
-from meshkit_chaos.environments.http_tcp_command_checks import command_result, reconnect_unless_member, run_redacted_check
+from meshkit_chaos.environments.http_tcp_command_checks import (
+    command_result,
+    not_checked,
+    reconnect_unless_member,
+    run_redacted_check,
+)
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.local_ports import LocalPorts
@@ -23,8 +28,9 @@ from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Le
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.network.member_http_clients import member_client
-from meshkit_chaos.network.pausable_request_timeout import register_relay
+from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
+from meshkit_chaos.slo.probe import ReadyCheck
 
 
 class PodChecker:
@@ -59,7 +65,9 @@ class PodChecker:
         )
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
-        """Run an HTTP, TCP or command check against a member's pod."""
+        """Run a check against a member's pod."""
+        if isinstance(check, ReadyCheck):
+            return await self._read_readiness(member)
         if isinstance(check, CommandCheck):
             if any("${member.pod}" in word for word in check.argv):  # the path that `kubectl exec` takes
                 register_relay(API_SERVER, self._pods.fetch_workload)
@@ -81,6 +89,17 @@ class PodChecker:
             if isinstance(check, TcpCheck) and check.expect is None
             else self.reach,
         )
+
+    async def _read_readiness(self, member: str) -> CheckResult:
+        """Return whether a member's pod is Ready. The result is unknown if the API server does not respond."""
+        try:
+            with pause_stopwatch(API_SERVER):
+                pod = await self._pods.fetch_pod(member)
+        except EnvironmentProblem as error:
+            return not_checked(error.message)
+        if pod is None or pod.held:
+            return CheckResult(False, "the fault keeps it down" if pod else "it has no pod")
+        return CheckResult(True, "Ready") if pod.ready and pod.all_ready else CheckResult(False, pod.not_ready_reason)
 
     async def run_member_command(
         self, member: str, argv: tuple[str, ...], *, what: str, within: Duration, undoes: bool

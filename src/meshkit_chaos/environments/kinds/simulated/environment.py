@@ -51,6 +51,7 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.lint.valid_template_variables import address_templates
 from meshkit_chaos.scenario.tls_certificate_settings import certificate_templates
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
+from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.slo.workload import Workload
 
 _RESPONSE_TIME_S: Final = 0.001
@@ -223,6 +224,8 @@ class SimulatedEnvironment:
         """
         if isinstance(check, CommandCheck):
             return CheckResult(False, "a simulated environment cannot run commands")
+        if isinstance(check, ReadyCheck):
+            return CheckResult(self.mesh.members[member].available, "simulated")
         if isinstance(check, TcpCheck):
             if check.expect is not None:
                 return CheckResult(False, "a simulated environment supports only HTTP")

@@ -25,6 +25,7 @@ class ComposeKind(EnvironmentKind):
 
     outlives_boots = True
     runs_workloads = True
+    reports_readiness = True
     has_unlisted_services = True
     teardown_within = Duration(60 * 10**9)
 

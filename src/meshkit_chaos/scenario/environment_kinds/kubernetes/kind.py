@@ -44,6 +44,7 @@ class KubernetesKind(EnvironmentKind):
     remote = True
     outlives_boots = True
     runs_workloads = True
+    reports_readiness = True
     places_members = True
     reports_exits_late = True
     look_every_s = 1.0

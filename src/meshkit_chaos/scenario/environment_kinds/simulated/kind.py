@@ -18,6 +18,7 @@ class SimulatedKind(EnvironmentKind):
 
     virtual = True
     runs_workloads = True
+    reports_readiness = True
 
     def supported_levers(self, description: EnvironmentDescription) -> tuple[LeverName, ...]:
         """Return all process, network and membership actions (levers), because the simulation supports each of them."""

@@ -1,0 +1,98 @@
+"""The text of the scenario file for a system that has no pack, on Compose or Kubernetes."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, format_flow
+from meshkit_chaos.authoring.from_compose.service_layout import container_names
+from meshkit_chaos.input_files import SCENARIOS
+
+_HEADER: Final = """\
+# First scenarios for your {system}. They only check that members {checked}.
+# Next, add an indicator for what your users need, such as a successful write.
+#   meshkit-chaos run --tag smoke
+version: 1
+environment: {environment}
+
+defaults:
+  steady_state: {{for: 3s, within: {steady_s}s, indicators: [{steady}]}}
+  rollback: {{within: {rollback_s}s, verify: [all-up]}}
+
+indicators:
+  all-up:
+    probe:
+      {check}
+      every: 250ms
+      timeout: 1s
+      need: all
+    description: all members {respond}
+"""
+_READY_INDICATOR: Final = """\
+  all-ready:
+    probe: {ready: true, need: all}
+    description: all members pass their own health checks
+"""
+_OTHERS_INDICATOR: Final = """\
+  others-{state}:
+    promql: count(probe_success{{probe="all-{state}"}}) - sum(probe_success{{probe="all-{state}"}})
+    good: "<= 1"
+    description: all members but one are {state}
+"""
+_SCENARIO: Final = """
+  - id: {group}-{outcome}
+    title: When one {group} container is {outcome}, {promise}
+{tags}\
+    steps:
+      - {{fault: {fault}, target: {{names: {names}, count: 1}}, hold: 10s}}
+    objectives:
+"""
+
+
+def add_scenario_file(draft: Draft, *, system: str, check: str, path: str, recover_s: int, ready_s: int) -> None:
+    """Add scenarios that probe each member with ``check``, which is YAML. ``path`` is empty unless the check uses HTTP.
+
+    ``ready_s`` is the time within which the platform must report a member as ready again, or 0 to ignore that status.
+    """
+    respond = f"respond at {path}" if path else "accept connections"
+    checked = f"{respond} and pass their health checks" if ready_s else respond
+    draft.notes.append(f"the scenarios only check that members {checked}; add a probe for a real request to {SCENARIOS}")
+    limits = {"up": recover_s, "ready": ready_s} if ready_s else {"up": recover_s}
+    text = _HEADER.format(
+        system=system,
+        checked=checked,
+        environment=ENVIRONMENT_FILE,
+        steady_s=max(60, ready_s),
+        steady=", ".join(f"all-{state}" for state in limits),
+        rollback_s=max(limits.values()) + 60,
+        check=check,
+        respond=respond,
+    )
+    text += _READY_INDICATOR if ready_s else ""
+    promise = "it is " + " and ".join(f"{state} within {limit}s" for state, limit in limits.items())
+    objectives = [f"{{recover: all-up, within: {recover_s}s}}"]
+    if ready_s:  # a short pause may end before the platform notices it
+        objectives.append(f"{{recover: all-ready, within: {ready_s}s, disturbance: optional}}")
+    if len(container_names(draft.layout.members)) > 1:
+        text += "".join(_OTHERS_INDICATOR.format(state=state) for state in limits)
+        promise = f"the others stay up, and {promise}"
+        objectives += (f"{{stay: others-{state}, during: hold, tolerate: 5s}}" for state in limits)
+    # The kernel accepts connections for a frozen process, so only a request can observe a pause.
+    faults = {"kill": "killed", "pause": "frozen"} if path else {"kill": "killed"}
+    draft.files[SCENARIOS] = f"{text}\nscenarios:{_format_scenarios(draft, faults, promise, objectives)}"
+
+
+def _format_scenarios(draft: Draft, faults: dict[str, str], promise: str, objectives: list[str]) -> str:
+    """Return one scenario for each fault and each group of members whose names differ only in a number."""
+    groups: dict[str, list[str]] = {}
+    for member in draft.layout.members:
+        groups.setdefault(member.name[:50].rstrip("-0123456789") or "member", []).extend(member.member_names)
+    text = ""
+    for group, names in groups.items():
+        for fault, outcome in faults.items():
+            tags = "" if text else "    tags: [smoke]\n"
+            text += _SCENARIO.format(
+                group=group, outcome=outcome, promise=promise, tags=tags, fault=fault, names=format_flow(names)
+            )
+            text += "".join(f"      - {objective}\n" for objective in objectives)
+    return text
