@@ -8,7 +8,6 @@ from typing import Annotated, Any, ClassVar, Final
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.slo import Check, CommandCheck, HttpCheck, TcpCheck
-from meshkit_chaos.text_formatting import format_list
 from meshkit_chaos.yaml_loading.field_types import Line, Scalar, Text, describe_value, optional_key, required_key
 from meshkit_chaos.yaml_loading.field_validator_annotations import Field, JsonSchemaType, PlainValidator, model_validator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field, build_value
@@ -166,7 +165,8 @@ class CheckText(StrictModel):
         given = [name for name in self.CHECKS if getattr(self, name) is not None]
         if len(given) == 1:
             return self
-        message = f"expected one of {format_list(self.CHECKS)}, got {' and '.join(given) or 'none of them'}"
+        choices = f"{', '.join(self.CHECKS[:-1])} and {self.CHECKS[-1]}"
+        message = f"expected one of {choices}, got {' and '.join(given) or 'none of them'}"
         raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": ""})
 
     def value(self) -> Check:
