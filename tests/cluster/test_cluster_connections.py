@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import pytest
-from echo_system import EchoSystem, container, step, workload
+from echo_system import EchoSystem, container, service, step, workload
 
 from meshkit_chaos.environments.kinds.process.certificates.authority import Validity, issue_certificate, new_authority
 from meshkit_chaos.faults import (
     Start,
     Stop,
 )
+from meshkit_chaos.network.late_close import OperationTimer
 from meshkit_chaos.slo import Duration, HttpCheck, TcpCheck
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
@@ -93,3 +96,30 @@ def test_mutual_tls_goes_through_a_port_forward(namespace, tmp_path):
         with system.describe(step("stop"), ready={"http": {"url": f"https://{ADDRESS}"}}, **right | change).claimed():
             result = system.runner.run(system.environment.check("echo-0", HttpCheck(url=f"https://{ADDRESS}"), MINUTE))
             assert result.ok == (not change), result.detail
+
+
+@nightly
+def test_a_response_without_a_length_is_not_charged_for_the_tunnels_late_close(namespace):
+    """A quick response succeeds through a port-forward and a Service. A slow body or a late close still times out."""
+    script = (
+        ECHO.replace("import http", "import time, http")
+        .replace("        self.wfile", "        time.sleep(1.3 * (self.path == '/slow'))\n        self.wfile")
+        .replace("    do_POST", "        time.sleep(3 * (self.path == '/open'))\n    do_POST")
+    )
+    member = http_member() | {"command": ["python3", "-c", script, "8000"]}
+    through_service, limit = f"http://echo.{namespace.name}.svc", Duration.parse("800ms")
+    system = EchoSystem(namespace, workload(member, replicas=1), service())
+    indicators = {"up": {"probe": {"http": {"url": through_service}}}}
+
+    async def operation(url):
+        with contextlib.suppress(TimeoutError):
+            async with OperationTimer(limit).running():
+                return (await system.environment._checker.workload_access().http.get(url)).is_success
+        return False
+
+    with system.describe(step("stop"), file={"indicators": indicators}, reach="port-forward").claimed():
+        for path, ok in (("/", True), ("/slow", False), ("/open", False)):
+            for url in (URL, through_service):
+                result = system.runner.run(system.environment.check("echo-0", HttpCheck(url=url + path), limit))
+                assert result.ok == ok, (url, path, result.detail)
+            assert system.runner.run(operation(through_service + path)) == ok, path

@@ -211,6 +211,25 @@ class Stopwatch:
             self._waiting_for = ""
             self._timer = self._schedule_next_step()
 
+    def expect_late_close(self, lag_s: float) -> None:
+        """Extend the timeout by the time that a relay may take to pass on the end of the response."""
+        self._timeout += lag_s
+        self._pings_due = [self._timeout]
+
+    def discount_late_close(self, lag_s: float, waited_s: float) -> None:
+        """Undo that extension, and remove the wait for the end of the response from the member's time."""
+        if not self.running:
+            return
+        self.stop()
+        self._timeout -= lag_s
+        elapsed = max(0.0, self.elapsed - waited_s)
+        self.counted = max(0.0, self.counted - waited_s)
+        self.stalled = min(self.stalled, elapsed - self.counted)
+        self.relayed = elapsed - self.counted - self.stalled
+        if self.counted > self._timeout:
+            self.expired = True
+            self._finish("")
+
     def record_tool_failure(self, reason: str) -> None:
         """Record that the request fails for a reason that is not the member's."""
         self._trouble = reason
@@ -276,7 +295,7 @@ class MemberTimeout:
 
     async def __aenter__(self) -> None:
         await self._cancelling.__aenter__()
-        if (outer := _current_stopwatch()) is not None:
+        if (outer := current_stopwatch()) is not None:
             self.stopwatch = outer
             return
         self.stopwatch = Stopwatch(self.timeout, lambda: self._cancelling.reschedule(0))
@@ -297,7 +316,7 @@ def pause_stopwatch(what: str) -> Iterator[None]:
 
     ``what`` names that, such as "the Docker Engine" or a DNS lookup. The time does not count as the member's.
     """
-    stopwatch = _current_stopwatch()
+    stopwatch = current_stopwatch()
     if stopwatch is None or not stopwatch.wait_for(what):
         yield
         return
@@ -309,17 +328,17 @@ def pause_stopwatch(what: str) -> Iterator[None]:
 
 def report_tool_failure(reason: str) -> None:
     """Record that the current request is about to fail for a reason that is not the member's."""
-    if (stopwatch := _current_stopwatch()) is not None:
+    if (stopwatch := current_stopwatch()) is not None:
         stopwatch.record_tool_failure(reason)
 
 
 def register_relay(name: str, ping: Ping) -> None:
     """Record that the current request passes through a relay, such as a port-forward, to ping if the response is slow."""
-    if (stopwatch := _current_stopwatch()) is not None:
+    if (stopwatch := current_stopwatch()) is not None:
         stopwatch.set_relay(name, ping)
 
 
-def _current_stopwatch() -> Stopwatch | None:
+def current_stopwatch() -> Stopwatch | None:
     """Return the current request's stopwatch if it is still running, or None.
 
     A background task that a request started inherits its stopwatch, and may outlive it.

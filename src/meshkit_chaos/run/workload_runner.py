@@ -27,6 +27,7 @@ from meshkit_chaos.environments.http_tcp_command_checks import not_checked
 from meshkit_chaos.environments.protocol import Environment, RunsWorkloads, WorkloadClient
 from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable
 from meshkit_chaos.json_codec import encode
+from meshkit_chaos.network.late_close import OperationTimer
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run.sample_collection import SampleSink
 from meshkit_chaos.run.workload_final_read import RETRY_PAUSE_S, FinalRead, IncompleteRead, RecordEvent
@@ -179,8 +180,9 @@ class _RunningWorkload:
         if request.f in _INSERTIONS:
             self._expected[request.key].add(request.value)
         record(Event(process, "invoke", request.f, request.value, request.key, timing.start, member))
+        timer = OperationTimer(limit)
         try:
-            async with asyncio.timeout(limit.seconds):
+            async with timer.running():
                 reply = await client.send(member, request)
         except TimeoutError:
             reply = Reply("unknown", error=f"no response within {limit}")
@@ -194,7 +196,9 @@ class _RunningWorkload:
         elif request.f == "dequeue":
             self._expected[request.key].discard(hashable(reply.value))
         self._in_progress.discard(timing.took)
-        timing.took.set_result((now - timing.start) / 1e9 if reply.outcome == "ok" or reply.declined else None)
+        timing.took.set_result(
+            (now - timing.start) / 1e9 - timer.discounted_s if reply.outcome == "ok" or reply.declined else None
+        )
         return reply
 
     def _correct_outcome(self, f: str, reply: Reply) -> Reply:

@@ -23,6 +23,7 @@ from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import ServiceConnector, service_name_of
 from meshkit_chaos.environments.network_vantage_point import HostLocation
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.network.late_close import allow_for_late_close
 from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.network.namespace_control_client import Streams
 from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay, report_tool_failure
@@ -103,6 +104,17 @@ class PodConnector(HostLocation):
         """Return whether TCP connections to this host go through a port-forward."""
         return not self.direct and host.lower() in self._hosts
 
+    def build_tcp_client(self, tls: TlsFiles | None, folder: Path) -> httpx2.AsyncClient:
+        """Return an HTTP client that never uses the API server's proxy."""
+
+        async def on_response(response: httpx2.Response) -> None:
+            if self.uses_tunnel(response.url.host) or self._uses_client_pod(response.url.host):
+                allow_for_late_close(response)
+
+        client = member_client(tls, folder, connect=self.connect)
+        client.event_hooks["response"].append(on_response)
+        return client
+
     def can_proxy(self, request: httpx2.Request) -> bool:
         """Return whether a request can go through the API server's proxy.
 
@@ -160,5 +172,5 @@ class _PodTransport(httpx2.AsyncBaseTransport):
 
 def build_pod_client(reach: PodConnector, tls: TlsFiles | None, folder: Path) -> httpx2.AsyncClient:
     """Return an HTTP client that routes members' host names to their pods."""
-    transport = _PodTransport(reach, member_client(tls, folder, connect=reach.connect))
+    transport = _PodTransport(reach, reach.build_tcp_client(tls, folder))
     return httpx2.AsyncClient(transport=transport, trust_env=False, timeout=30)

@@ -27,7 +27,6 @@ from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 from meshkit_chaos.slo.probe import ReadyCheck
@@ -47,7 +46,7 @@ class PodChecker:
         self.may_run = command_allowlist.NO_COMMANDS
         self._local_ports = LocalPorts(self.reach)
         # The proxy reports a broken connection like a refused one, but a workload must know whether its write was sent.
-        self._workload_client = member_client(state.description.tls, Path(self._document).parent, connect=self.reach.connect)
+        self._workload_client = self.reach.build_tcp_client(state.description.tls, Path(self._document).parent)
         self._marker = state.marker
 
     def workload_access(self) -> ClientAccess:
