@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import time
 from pathlib import Path
 
 import pytest
@@ -218,6 +219,23 @@ def test_a_redeployed_member_keeps_its_new_limit(corner: Sandbox, engine: Privat
         run_checked(*compose, "up", "--detach")
         assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
         assert engine.inspect("staging-a-1")["HostConfig"]["NanoCpus"] == 750_000_000
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    "commands", [["down -t0", "create"], ["down -t0", "create", "start a"], ["up -t0 --no-start --force-recreate"]]
+)
+def test_the_watchdog_leaves_a_later_deployment_alone(corner: Sandbox, engine: PrivateEngine, commands: list[str]) -> None:
+    """The member cannot start twice, so the watchdog is still retrying when the team creates new containers."""
+    once = IDLE.replace("trap exit", "mkdir /lock || exit 1; trap exit")
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {once}, b: {IDLE}}}") as compose:
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS)
+        assert corner.run("trial").ended(within=180) == 3
+        time.sleep(8)  # the pauses between the retries grow
+        for words in commands:
+            run_checked(*compose, *words.split())
+        wait_for(lambda: not corner.alive(), within=400, what="the watchdog gives up")
+        assert engine.inspect("staging-b-1")["State"]["Status"] == "created"
 
 
 @pytest.mark.nightly

@@ -5,7 +5,7 @@ All operations are asynchronous and bounded in time, and every action (lever cal
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
@@ -270,6 +270,15 @@ class ReportsIncidents(Protocol):
 
     def take_incidents(self) -> list[ProblemNoted]:
         """Return the incidents since the last call."""
+        ...
+
+
+@runtime_checkable
+class DetectsRedeployment(Protocol):
+    """An environment that its owner may remove and deploy again under the same name."""
+
+    async def was_redeployed(self, before: Mapping[str, MemberState]) -> bool:
+        """Return whether none of the members in ``before`` exists any more, not even stopped."""
         ...
 
 

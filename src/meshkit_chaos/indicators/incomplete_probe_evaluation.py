@@ -25,15 +25,14 @@ _DOUBTS: Final = {
     PROBE_LEAST_DURATION: "the probe's duration includes time in which the runner or a relay was stalled",
     PROBE_MOST_DURATION: "the duration is only a lower bound, because a probe reached its `timeout` or failed on every member",
 }
-_NEED_QUERY: Final = re.compile(r'(max|min|avg)\(probe_success\{probe="([^"]+)"\}\)')
-_AGGREGATES: Final[dict[str, Callable[[Sequence[float]], float]]] = {"max": max, "min": min, "avg": fmean}
+_NEED_QUERY: Final = re.compile(r'(max|min|avg|sum)\(probe_success\{probe="([^"]+)"\}\)')
+_AGGREGATES: Final[dict[str, Callable[[Sequence[float]], float]]] = {"max": max, "min": min, "avg": fmean, "sum": sum}
 
 
 def value_despite_missing_results(indicator: Indicator, storage: Storage, a_round: Round) -> float | None:
     """Return a probe indicator's value if the members without a result could not change whether it is good, else None.
 
-    This applies only to the ``min``, ``max`` or ``avg`` queries over ``probe_success`` that a probe's ``need`` option
-    generates.
+    This applies only to a plain ``sum`` of ``probe_success``, and to the queries that a probe's ``need`` option generates.
     """
     need = _NEED_QUERY.fullmatch(indicator.query)
     if need is None or need[2] != a_round.source or a_round.doubt:

@@ -12,9 +12,15 @@ from functools import partial
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.protocol import Environment, RemembersDoubt, StartsWithoutWaiting, pull_without_waiting
+from meshkit_chaos.environments.protocol import (
+    DetectsRedeployment,
+    Environment,
+    RemembersDoubt,
+    StartsWithoutWaiting,
+    pull_without_waiting,
+)
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, lever_name
+from meshkit_chaos.faults import Join, Kill, LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
     describe_not_ready,
@@ -93,8 +99,15 @@ class MemberRestorer:
         await self._restart_unready_members()
         await self._undo_late_effects(unconfirmed)
         self._record_event(ev.RollbackFinished(left=tuple(self._problems)))
-        differences = await self._verify()
+        differences = await self.verify()
         return (*differences, *self._problems.values()) if differences else ()
+
+    async def was_redeployed(self) -> bool:
+        """Return whether the owner has replaced or removed every member. A fault that adds members may have done that too."""
+        joins = any(isinstance(call, Join) for window in self._windows for call in window.undo)
+        if joins or self._before is None or not isinstance(self._environment, DetectsRedeployment):
+            return False
+        return await self._environment.was_redeployed(self._before)
 
     def _overlaps_older(self, window: FaultWindow) -> bool:
         """Return whether an older fault that has not been reverted targets one of the same members as this fault."""
@@ -169,7 +182,7 @@ class MemberRestorer:
                 if changed_members.keys() & set(window.members):
                     await self._revert(window.node, window.members, window.undo)
 
-    async def _verify(self) -> tuple[str, ...]:
+    async def verify(self) -> tuple[str, ...]:
         """Compare the members with their state before the run, record the result, and return the differences.
 
         Only readiness is waited for, because a resumed member may need a moment.

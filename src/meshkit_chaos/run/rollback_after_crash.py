@@ -42,12 +42,14 @@ class RecoveryResult:
 
     ``acted``: whether there was anything to do. ``left``: the remaining problems, empty if everything is restored.
     ``unwritten``: the part of ``left`` that only concerns writing the journal. ``accepted``: changes were kept on purpose.
+    ``redeployed``: nothing was reverted, because the members of the run are gone.
     """
 
     acted: bool
     left: tuple[str, ...] = ()
     unwritten: tuple[str, ...] = ()
     accepted: bool = False
+    redeployed: bool = False
 
     @property
     def members_restored(self) -> bool:
@@ -99,6 +101,7 @@ class RecoveryOptions:
 
     ``known``: an earlier copy of the journal, in case the file is gone. ``has_lease``: the caller already holds the
     environment's lease (lock). ``records``: whether to write to the journal, which stays unchanged after its final entry.
+    ``spares_redeployed``: only verify a system whose owner has replaced every member.
     """
 
     writer: ev.Writer
@@ -106,6 +109,7 @@ class RecoveryOptions:
     known: Record | None = None
     has_lease: bool = False
     records: bool = True
+    spares_redeployed: bool = False
 
 
 async def undo_run(run_folder: Path, clock: Clock, options: RecoveryOptions) -> RecoveryResult:
@@ -130,7 +134,7 @@ async def undo_run(run_folder: Path, clock: Clock, options: RecoveryOptions) -> 
         journal, unwritable = _take_over_journal(run_folder, clock, options) if options.records else (None, ())
         with journal or contextlib.nullcontext():
             recovery = _Recovery(run_folder, folder, record, journal, clock)
-            result = await (recovery.tear_down() if record.started.deployed else recovery.undo_faults())
+            result = await (recovery.tear_down() if record.started.deployed else recovery.undo_faults(options))
     return replace(result, left=(*result.left, *unwritable), unwritten=unwritable) if result.acted else result
 
 
@@ -319,7 +323,7 @@ class _Recovery:
         self._try_record(ev.TeardownDone(left=left))
         return RecoveryResult(acted=True, left=left)
 
-    async def undo_faults(self) -> RecoveryResult:
+    async def undo_faults(self, options: RecoveryOptions) -> RecoveryResult:
         """Restore the members of a persistent environment and verify them. Quarantine it if problems remain.
 
         An environment that the run never touched is left alone.
@@ -338,7 +342,8 @@ class _Recovery:
             restorer = MemberRestorer(
                 environment, environment.state.description, self._record, record_event=self._try_record, clock=self._clock
             )
-            left = (*still_active, *await restorer.restore())
+            redeployed = options.spares_redeployed and await restorer.was_redeployed()
+            left = (*still_active, *await (restorer.verify() if redeployed else restorer.restore()))
             self._record_leaks(environment)
         finally:
             await environment.close()
@@ -349,4 +354,4 @@ class _Recovery:
         note = Quarantine(run=str(self._run_folder), id=self._record.started.run, differences=left)
         with contextlib.suppress(OSError):  # on a full disk, the marker of the unfinished run still blocks the next run
             save_quarantine(self._folder, note)
-        return RecoveryResult(acted=True, left=left)
+        return RecoveryResult(acted=True, left=left, redeployed=redeployed)

@@ -56,7 +56,7 @@ class WatchdogRollback:
         self._folder = folder
         self._clock = clock
         self._leases = leases
-        self._futile_attempts = 0
+        self._futile_attempts, self._has_tried = 0, False
         self._environment: Path | None = None
         self._state: EnvironmentState | None = None
         if record.started is not None:
@@ -92,6 +92,7 @@ class WatchdogRollback:
                 known=record,
                 has_lease=bool(self._leases),
                 records=reason is not None,
+                spares_redeployed=reason is None or self._has_tried,
             )
             try:
                 return await self._try_undo(options)
@@ -106,7 +107,7 @@ class WatchdogRollback:
         )
 
     def _is_hopeless(self) -> bool:
-        """Return whether retries cannot help, because only settings differ or the user has removed the environment's state."""
+        """Return whether retries cannot help, because only settings differ, or the members or the saved state are gone."""
         removed = self._environment is not None and not (self._environment / STATE).exists()
         return removed or self._futile_attempts >= _MAX_FUTILE_ATTEMPTS
 
@@ -124,7 +125,8 @@ class WatchdogRollback:
         except Exception as error:  # noqa: BLE001  # a bug of ours must not leave the system broken
             _log(f"{type(error).__name__}: {error}")
         else:
-            self._futile_attempts += all(problem.endswith(SETTING_DIFFERENCE) for problem in result.left)
+            self._has_tried = True
+            self._futile_attempts += result.redeployed or all(problem.endswith(SETTING_DIFFERENCE) for problem in result.left)
             return result.members_restored  # an unwritable journal is no reason to undo again
         return False
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
-from collections.abc import Awaitable, Iterable, Sequence
+from collections.abc import Awaitable, Iterable, Mapping, Sequence
 from pathlib import Path
 
 import httpx2
@@ -382,6 +382,11 @@ class ComposeEnvironment:
 
     async def ping_gateway(self) -> None:
         await self.containers.engine.request("GET", "/_ping")
+
+    async def was_redeployed(self, before: Mapping[str, MemberState]) -> bool:
+        """Return whether all the members' containers from ``before`` have been removed."""
+        old = {state.identity.partition("@")[0] for state in before.values() if state.identity}
+        return bool(old) and old.isdisjoint(one.id[:12] for one in (await self.containers.listed()).values())
 
     async def check(self, member: str, check: Check, timeout: Duration) -> CheckResult:  # noqa: ASYNC109  # part of the check
         """Run a check against a member from this machine, which no network fault affects."""
