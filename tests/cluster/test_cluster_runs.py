@@ -188,3 +188,15 @@ def test_a_starter_scenario_measures_an_exec_readiness_probe(namespace, kind, un
     (verdict,) = (json.loads(one.read_text()) for one in system.folder.glob("out/runs/*/*/verdict.json"))
     assert [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"] == ["recover-all-ready"] * code
     system.assert_nothing_left()
+
+
+@nightly
+def test_a_crash_loop_after_the_run_is_dirty(namespace):
+    """After the first crash, the member serves for eight seconds at a time."""
+    script = "python3 -m http.server 8000 & if [ -e /data/lock ]; then sleep 8; exit 1; fi; : >/data/lock; wait"
+    system = EchoSystem(namespace, workload(container(command=["sh", "-c", script]), replicas=1))
+    system.describe(step("kill"), scenario={"objectives": [{"recover": "up", "within": "20s"}]})
+    assert (system.run("run"), "keeps crashing" in system.output) == (3, True), system.output
+    namespace.kubectl("delete", "pod", "echo-0", "--grace-period=1")
+    namespace.wait_ready("statefulset/echo")
+    assert system.run("recover", "echo.yaml", "--wait=3m") == 0, system.output

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from lab_runs import Sandbox, wait_for
-from private_docker_engine import PrivateEngine
+from private_docker_engine import PrivateEngine, run_checked
 from small_compose_project import MESH, STAGING, mesh_of, running_project, shell_service, write_scenario
 from test_compose_rollback import IDLE
 
@@ -49,3 +49,32 @@ def test_a_sidecar_that_exits_without_its_member_is_started(
         run = corner.run("trial")
         assert run.ended(within=180) == 0, run.said()
         assert engine.inspect("staging-job-1")["State"]["StartedAt"] == completed
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("member", "worker", "looping"),
+    [
+        ("mkdir /lock || { sleep 4; exit 1; }", "true", "a"),
+        ("mkdir /lock || { sleep 3; exit 0; }", "true", "a"),
+        ("true", f"mkdir /lock || exit 1; sleep 2; {CRASHES}", "worker"),
+        ("true", f"sleep 1; {CRASHES}", ""),
+    ],
+    ids=["member", "exit-code-0", "worker", "worker-recovers"],
+)
+def test_a_crash_loop_after_the_run_is_dirty(corner: Sandbox, member: str, worker: str, looping: str) -> None:
+    """A stale lock makes every later start crash. New containers repair that."""
+    a, other = (
+        shell_service(script, "restart: always", f"networks: {{default: {{ipv4_address: 10.99.0.{number}}}}}")
+        for number, script in enumerate((member, worker), 10)
+    )
+    text = f"services: {{a: {a}, worker: {other}}}\nnetworks: {{default: {{ipam: {{config: [{{subnet: 10.99.0.0/24}}]}}}}}}"
+    with running_project(corner.folder, mesh_of("[a]", STAGING), text) as compose:
+        write_scenario(corner.folder, KILL, "{recover: answers, within: 15s, settle: 1s}")
+        run = corner.run("trial")
+        assert run.ended(within=300) == (3 if looping else 0), run.said()
+        if looping:
+            assert f"{looping} keeps crashing" in " ".join(run.said().split())
+            run_checked(*compose, "up", "--detach", "--force-recreate", "--timeout=0")
+            assert corner.command("recover", "mesh", "--wait=2m", within=200)[0] == 0
+            wait_for(lambda: not corner.alive(), within=120, what="the watchdog exits")

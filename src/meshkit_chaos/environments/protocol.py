@@ -274,6 +274,18 @@ class ReportsIncidents(Protocol):
 
 
 @runtime_checkable
+class RestartsCrashes(Protocol):
+    """An environment that restarts crashed containers itself, so that one in a crash loop is up from time to time."""
+
+    async def read_restarts(self, names: Collection[str]) -> dict[str, tuple[int, bool]]:
+        """Return the restart count of each named container that has restarted, and whether it is up.
+
+        Other containers that began to crash during the run may be included.
+        """
+        ...
+
+
+@runtime_checkable
 class DetectsRedeployment(Protocol):
     """An environment that its owner may remove and deploy again under the same name."""
 

@@ -87,7 +87,7 @@ def describe_exit_code(invocation: InvocationVerdict) -> str:
         0: "exit 0: every scenario passed",
         1: "exit 1: an objective was missed",
         2: "exit 2: not a pass, because evidence is missing or invalid",
-        3: "exit 3: the environment was left dirty; run `meshkit-chaos recover` first"
+        3: "exit 3: the environment was left dirty; run `meshkit-chaos recover --wait 5m` first"
         if not was_torn_down(invocation.runs)
         else "exit 3: the environment was left dirty, but has since been torn down, so there is nothing to recover",
     }

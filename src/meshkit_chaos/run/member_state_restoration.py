@@ -21,6 +21,7 @@ from meshkit_chaos.environments.protocol import (
 )
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Join, Kill, LeverCall, MemberState, Resume, Start, lever_name
+from meshkit_chaos.run.crash_loop_detection import describe_crash_loops, find_crash_suspects
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
     describe_not_ready,
@@ -199,6 +200,7 @@ class MemberRestorer:
         if after is not None:
             differences = differences if self._before is not None else describe_not_running(after)
             self._record_event(ev.FingerprintTaken(when="after", members=after))
+        differences = differences or await describe_crash_loops(self._environment, find_crash_suspects(self._record))
         self._record_event(ev.EnvironmentVerified(clean=not differences, differences=differences))
         return differences
 

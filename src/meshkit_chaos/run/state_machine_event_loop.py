@@ -21,6 +21,7 @@ from meshkit_chaos.metric_collection.guard_rail_state import IndicatorReading
 from meshkit_chaos.plan import STEADY_STATE_TIMEOUT, Plan, UntilNode
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, startup_indicators
+from meshkit_chaos.run.crash_loop_detection import describe_crash_loops
 from meshkit_chaos.run.fault_executor import FaultExecutor
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
@@ -396,6 +397,8 @@ class Engine:
             after, differences = await self._compare_with_fingerprint()
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
+        if not (self._state.deploys or self._state.abort or differences):
+            differences = await describe_crash_loops(self._environment, self._deaths.dead if self._deaths else ())
         if not self._state.deploys and not differences:
             await self._note_lasting_effects()
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)

@@ -21,7 +21,7 @@ class DeathDetector:
     def __init__(self, before: Mapping[str, MemberState]) -> None:
         self._before = before
         self._identities = {member: state.identity for member, state in before.items()}
-        self._dead: set[str] = set()
+        self.dead: set[str] = set()
         self._targeted: set[str] = set()
         self._may_exit: set[str] = set()
 
@@ -44,10 +44,10 @@ class DeathDetector:
         """
         for member, state in states.items():
             old_identity = self._identities.pop(member, "")
-            if member in under_fault or member in self._dead or member not in self._before:
+            if member in under_fault or member in self.dead or member not in self._before:
                 continue
             if detail := self._describe_death(member, old_identity, state):
-                self._dead.add(member)
+                self.dead.add(member)
                 if member in self._may_exit and not detail.startswith(ev.REDEPLOYED):
                     yield ev.ProblemNoted(where=member, message="it exited by itself, which `may_exit` allows")
                 else:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment_kinds.compose.settings import DEFAULT_STOP_TIMEOUT
@@ -21,6 +22,7 @@ PROJECT_LABEL: Final = "com.docker.compose.project"
 SERVICE_LABEL: Final = "com.docker.compose.service"
 _NUMBER_LABEL: Final = "com.docker.compose.container-number"
 ONE_OFF_LABEL: Final = "com.docker.compose.oneoff"
+_STABLE_AFTER_S: Final = 60
 _LOCKED_AFTER_S: Final = 0.5
 _SAME_EXIT: Final = timedelta(seconds=5)
 HOST_PORTS_LABEL: Final = "meshkit-chaos.host-ports"
@@ -98,6 +100,16 @@ class Container:
     def identity(self) -> str:
         """The container's short id and start time, a value that changes with every start."""
         return f"{self.id[:12]}@{self.facts['State']['StartedAt']}"
+
+    @property
+    def restarts(self) -> int:
+        """How often the restart policy has restarted the container since it was last started by hand."""
+        return int(self.facts["RestartCount"])
+
+    @property
+    def is_stable(self) -> bool:
+        """Whether the container is up, and has not crashed within the last minute."""
+        return self.up and (not self.restarts or SystemClock().wall_ns() / 1e9 - self.started_at.timestamp() > _STABLE_AFTER_S)
 
     @property
     def started_at(self) -> datetime:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
-from collections.abc import Awaitable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
 import httpx2
@@ -126,6 +126,7 @@ class ComposeEnvironment:
         self._specs = {spec.name: spec for spec in state.members if not spec.once}
         self._server = ""
         self._were_healthy: list[str] = []
+        self._restarts_before: dict[str, int] = {}
         self._unchecked: list[str] = []
 
         self.containers = containers = open_containers(DockerEngine(saved_engine_variables(state)), state)
@@ -200,6 +201,7 @@ class ComposeEnvironment:
             found = await self.containers.all()
             self.containers.require_all_replicas_listed(found)
             self._were_healthy = [name for name, one in found.items() if one.health == "healthy"]
+            self._restarts_before = {name: one.restarts for name, one in found.items() if one.is_stable}
             if self._settings.project:
                 self._warnings = await find_restart_risks(self.containers.engine, found, self._specs, [plan])
                 sys.stderr.writelines(f"warning: {line}\n" for line in self._warnings)
@@ -382,6 +384,14 @@ class ComposeEnvironment:
 
     async def ping_gateway(self) -> None:
         await self.containers.engine.request("GET", "/_ping")
+
+    async def read_restarts(self, names: Collection[str]) -> dict[str, tuple[int, bool]]:
+        """Return the restart counts and states of the named containers, and of those that began to crash during the run."""
+        return {
+            name: (one.restarts, one.up)
+            for name, one in (await self.containers.all()).items()
+            if one.restarts and (name in names or one.restarts > self._restarts_before.get(name, one.restarts))
+        }
 
     async def was_redeployed(self, before: Mapping[str, MemberState]) -> bool:
         """Return whether all the members' containers from ``before`` have been removed."""

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import os
 import sys
+from collections.abc import Collection
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -413,6 +414,10 @@ class KubernetesEnvironment:
         from meshkit_chaos.environments.workload_clients.client_factory import open_client  # noqa: PLC0415  # not in watchdogs
 
         return open_client(workload, self._checker.workload_access())
+
+    async def read_restarts(self, names: Collection[str]) -> dict[str, tuple[int, bool]]:
+        pods = await self.scope.pods.fetch_pods() if names else {}
+        return {name: (pod.restarts, pod.running) for name, pod in pods.items() if name in names and pod.restarts}
 
     async def watch_incidents(self) -> None:
         await self.scope.incidents.watch()

@@ -1,0 +1,54 @@
+"""Detects containers that keep crashing after a rollback. A single observation may find them up, and call the system clean."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import Collection
+from typing import Final
+
+from meshkit_chaos.environments.protocol import Environment, RestartsCrashes
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.run.fault_rollback_verification import SETTING_DIFFERENCE
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+
+_CRASH_LOOP: Final = f" keeps crashing, which it did not do {SETTING_DIFFERENCE}"
+_STABLE_S: Final = 30
+_TIMEOUT_S: Final = 100
+"""This exceeds Docker's longest back-off, of a minute, plus the stable period."""
+_POLL_INTERVAL_S: Final = 1
+
+
+async def describe_crash_loops(environment: Environment, suspects: Collection[str]) -> tuple[str, ...]:
+    """Watch containers that have crashed, and return a message for each that restarts twice more or never stays up."""
+    if not isinstance(environment, RestartsCrashes):
+        return ()
+    try:
+        first = await environment.read_restarts(suspects)
+    except EnvironmentProblem as error:
+        return (f"it could not be observed: {error.message}",) if suspects else ()
+    if first:
+        sys.stderr.write(f"checking that {', '.join(first)} stays up for {_STABLE_S} s …\n")
+    now = asyncio.get_running_loop().time
+    last, up_since, until = dict(first), dict.fromkeys(first, now()), now() + _TIMEOUT_S
+    while any(last[name][0] < first[name][0] + 2 for name in up_since) and now() < until:
+        await asyncio.sleep(_POLL_INTERVAL_S)
+        with contextlib.suppress(EnvironmentProblem):
+            current = await environment.read_restarts(up_since)
+            up_since = {name: since for name, since in up_since.items() if name in current}  # its owner has repaired it
+            for name in tuple(up_since):
+                if current[name] != (last[name][0], True):
+                    up_since[name] = now()
+                elif now() - up_since[name] >= _STABLE_S:
+                    del up_since[name]
+            last |= current
+    return tuple(name + _CRASH_LOOP for name in up_since)
+
+
+def find_crash_suspects(record: Record) -> set[str]:
+    """Return the containers that crashed without a fault in a recorded run, or that it left in a crash loop."""
+    differences = (text for _, event in record.of(ev.EnvironmentVerified) for text in event.differences)
+    looping = {text.removesuffix(_CRASH_LOOP) for text in differences if text.endswith(_CRASH_LOOP)}
+    return looping | {event.member for _, event in record.of(ev.MemberDied) if not event.detail.startswith(ev.REDEPLOYED)}
