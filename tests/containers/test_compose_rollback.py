@@ -239,6 +239,40 @@ def test_the_watchdog_leaves_a_later_deployment_alone(corner: Sandbox, engine: P
 
 
 @pytest.mark.nightly
+@pytest.mark.parametrize(("words", "status"), [("stop -t0", "exited"), ("kill a", "exited"), ("pause a", "paused")])
+def test_the_watchdog_leaves_a_repair_alone(corner: Sandbox, engine: PrivateEngine, words: str, status: str) -> None:
+    """The run is dirty only because a worker has exited, so no further revert can help."""
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, worker: {IDLE}}}") as compose:
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.FaultInjected)
+        engine.docker("kill", "staging-worker-1")
+        assert run.ended(within=180) == 3
+        files = corner.folder / "state/environments/mesh"
+        wait_for(lambda: any("has tried" in one.read_text() for one in files.glob("*.json")), within=90, what="a first attempt")
+        run_checked(*compose, *words.split())
+        wait_for(lambda: not corner.alive(), within=200, what="the watchdog gives up")
+        assert engine.inspect("staging-a-1")["State"]["Status"] == status
+
+
+@pytest.mark.nightly
+def test_a_recovered_run_is_not_rolled_back_again(corner: Sandbox, engine: PrivateEngine) -> None:
+    """The watchdog does not change a finished run's journal, which therefore still shows a dirty project."""
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, worker: {IDLE}}}") as compose:
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.FaultInjected)
+        engine.docker("pause", "staging-worker-1")
+        assert run.ended(within=180) == 3
+        engine.docker("unpause", "staging-worker-1")
+        wait_for(lambda: not corner.alive(), within=120, what="the watchdog finds the project restored")
+        run_checked(*compose, "stop", "-t0")
+        for target in (run.out, *run.out.glob("runs/*/*"), "mesh"):
+            assert corner.command("recover", str(target), within=120)[0] == 0
+            assert engine.inspect("staging-a-1")["State"]["Status"] == "exited"
+
+
+@pytest.mark.nightly
 def test_a_dirty_project_that_was_removed_can_be_forgotten(corner: Sandbox) -> None:
     """The hint of `recover` works, and ends the watchdog."""
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}}}"):

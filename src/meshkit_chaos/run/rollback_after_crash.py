@@ -101,7 +101,7 @@ class RecoveryOptions:
 
     ``known``: an earlier copy of the journal, in case the file is gone. ``has_lease``: the caller already holds the
     environment's lease (lock). ``records``: whether to write to the journal, which stays unchanged after its final entry.
-    ``spares_redeployed``: only verify a system whose owner has replaced every member.
+    ``spares_redeployed``: only verify a system whose owner has replaced every member. ``verify_only``: revert nothing.
     """
 
     writer: ev.Writer
@@ -110,6 +110,7 @@ class RecoveryOptions:
     has_lease: bool = False
     records: bool = True
     spares_redeployed: bool = False
+    verify_only: bool = False
 
 
 async def undo_run(run_folder: Path, clock: Clock, options: RecoveryOptions) -> RecoveryResult:
@@ -343,14 +344,17 @@ class _Recovery:
                 environment, environment.state.description, self._record, record_event=self._try_record, clock=self._clock
             )
             redeployed = options.spares_redeployed and await restorer.was_redeployed()
-            left = (*still_active, *await (restorer.verify() if redeployed else restorer.restore()))
+            left = (*still_active, *await (restorer.verify() if redeployed or options.verify_only else restorer.restore()))
             self._record_leaks(environment)
         finally:
             await environment.close()
+        assert self._record.started is not None
         if not left:
+            if not self._record.crashed:  # its journal may stay dirty, and must not cause another rollback later
+                with contextlib.suppress(OSError):
+                    write_durably(_acceptance_marker(self._folder, self._record.started.run), b"")
             mark_recovered(self._folder)
             return RecoveryResult(acted=True)
-        assert self._record.started is not None
         note = Quarantine(run=str(self._run_folder), id=self._record.started.run, differences=left)
         with contextlib.suppress(OSError):  # on a full disk, the marker of the unfinished run still blocks the next run
             save_quarantine(self._folder, note)

@@ -42,8 +42,8 @@ from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 _JOURNAL_LOCK_TIMEOUT_NS: Final = 5 * 10**9
 _JOURNAL_LOCK_POLL_S: Final = 0.005
 _MAX_FUTILE_ATTEMPTS: Final = 5
-"""How often to try if only settings differ. A health check may still pass, but no revert restores an address, and endless
-retries would start the members that the user stops to repair it."""
+"""How often to verify once only settings differ. A health check may still pass, but no revert restores an address, and further
+reverts would start the members that the user stops to repair it."""
 
 
 class WatchdogRollback:
@@ -93,6 +93,7 @@ class WatchdogRollback:
                 has_lease=bool(self._leases),
                 records=reason is not None,
                 spares_redeployed=reason is None or self._has_tried,
+                verify_only=self._futile_attempts > 0,
             )
             try:
                 return await self._try_undo(options)
@@ -126,7 +127,8 @@ class WatchdogRollback:
             _log(f"{type(error).__name__}: {error}")
         else:
             self._has_tried = True
-            self._futile_attempts += result.redeployed or all(problem.endswith(SETTING_DIFFERENCE) for problem in result.left)
+            only_settings = all(problem.endswith(SETTING_DIFFERENCE) for problem in result.left)
+            self._futile_attempts += options.verify_only or result.redeployed or only_settings
             return result.members_restored  # an unwritable journal is no reason to undo again
         return False
 
