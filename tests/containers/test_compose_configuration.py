@@ -178,3 +178,20 @@ def test_unreachable_engine_is_reported_with_its_address(tmp_path: Path, golden)
     with pytest.raises(EnvironmentProblem) as raised:
         asyncio.run(ask())
     assert str(raised.value) == golden
+
+
+@pytest.mark.parametrize(
+    ("image", "is_built"),
+    [
+        ("app:stable", True),
+        ("docker.io/app", True),
+        ("docker.io/library/app:latest", True),
+        ("app:old", False),
+        ("quay.io/app", False),
+    ],
+)
+def test_every_name_of_a_built_image_gets_the_new_build(image: str, is_built: bool) -> None:
+    """Otherwise the worker would run the team's last build, and hide a regression."""
+    services = {"api": {"image": "app", "build": {"context": "/none", "tags": ["app:stable"]}}, "worker": {"image": image}}
+    isolated = isolate_project({"services": services}, "own", {})["services"]
+    assert isolated["worker"]["image"] == (isolated["api"]["image"] if is_built else image)

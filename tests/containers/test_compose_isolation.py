@@ -15,6 +15,7 @@ from small_compose_project import (
     mesh_of,
     running_project,
     shell_service,
+    write_project,
     write_scenario,
 )
 
@@ -175,3 +176,23 @@ def test_plan_rejects_a_taken_subnet_and_a_taken_host_port(corner: Sandbox) -> N
         port, subnet = json.loads(printed)["cannot_run"]
         assert (code, "staging-a-1 is using that port" in port, "staging_default already uses" in subnet) == (2, True, True)
     assert corner.command("plan")[0] == 0
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(("section", "mounted"), [("configs", "gen"), ("secrets", "gen"), ("configs", "gen/text")])
+def test_a_config_that_a_job_writes_comes_from_the_copy(corner: Sandbox, section: str, mounted: str) -> None:
+    """The member exits if it reads the file that the team's last deployment generated."""
+    job = f"{{image: local/busybox, volumes: [./{mounted}:/{mounted}], command: [busybox, sh, -c, 'echo new >/gen/text']}}"
+    keys = (f"{section}: [{{source: text, target: /text}}]", "depends_on: {job: {condition: service_completed_successfully}}")
+    member = shell_service("grep new /text || exit 1", *keys)
+    write_project(
+        corner.folder, mesh_of("[a]"), f"services: {{a: {member}, job: {job}}}\n{section}: {{text: {{file: gen/text}}}}"
+    )
+    (corner.folder / "gen").mkdir()
+    (corner.folder / "gen/text").write_text("old")
+    write_scenario(
+        corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", "{recover: answers, within: 10s, settle: 1s}"
+    )
+    run = corner.run("trial")
+    assert (run.ended(within=120), (corner.folder / "gen/text").read_text()) == (0, "old"), run.said()

@@ -93,7 +93,7 @@ async def _mounted(containers: ProjectContainers, source: str, image: str, *, re
 def with_copies(model: ComposeModel, copies: Sequence[DataCopy], *, shared: Sequence[str]) -> ComposeModel:
     """Return a project whose services mount the copies, and the originals only of what is in ``shared``.
 
-    Read-only mounts are redirected too, so that a service still sees what another one writes.
+    Read-only mounts, configs and secrets are redirected too, so that a service still sees what another one writes.
     """
     result = copy.deepcopy(model)
     result.setdefault("volumes", {}).update({one.volume: {"name": one.volume, "external": True} for one in copies})
@@ -107,6 +107,11 @@ def with_copies(model: ComposeModel, copies: Sequence[DataCopy], *, shared: Sequ
                     place = target.rstrip("/") + inner.removeprefix(source).replace("$", "$$")
                     nested[place] = _redirect(_bind(mount, inner) | {"target": place}, inner, copies, shared)
         service["volumes"] = list((nested | mounts).values())
+    for entry in (one for section in ("configs", "secrets") for one in (result.get(section) or {}).values() if "file" in one):
+        mount = {"type": "bind", "source": entry["file"], "target": ""}
+        redirected = _redirect(mount, outside_source(model, mount), copies, shared)
+        if redirected["type"] == "bind":
+            entry["file"] = redirected["source"]
     return result
 
 

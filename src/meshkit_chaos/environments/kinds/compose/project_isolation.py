@@ -86,18 +86,24 @@ def with_named_images(model: ComposeModel, original_name: str) -> ComposeModel:
     Otherwise a build would leave an image behind for every run, or replace the image of the team's own stack. An image that
     another Dockerfile builds on must keep its name.
     """
-    model, renamed, bases = copy.deepcopy(model), {}, base_images(model)
+    model, renamed, bases = copy.deepcopy(model), dict[str, str](), base_images(model)
     for name, service in model["services"].items():
         service.pop("profiles", None)  # only enabled services are left
         if "build" in service and service.get("image") not in bases:
-            service["build"].pop("tags", None)
+            tags = service["build"].pop("tags", None) or ()
             recipe = hashlib.sha256(json.dumps(service["build"], sort_keys=True).encode()).hexdigest()[:12]
-            original = service.get("image", f"{original_name}-{name}").removesuffix(":latest")
-            service["image"] = renamed[original] = f"meshkit-chaos-{to_member_name(name)}:{recipe}"
+            original = service.get("image", f"{original_name}-{name}")
+            service["image"] = f"meshkit-chaos-{to_member_name(name)}:{recipe}"
+            renamed |= dict.fromkeys(map(_short_image_name, (original, *tags)), service["image"])
     for service in model["services"].values():
-        if (image := service.get("image", "").removesuffix(":latest")) in renamed:
+        if (image := _short_image_name(service.get("image", ""))) in renamed:
             service["image"] = renamed[image]
     return model
+
+
+def _short_image_name(image: str) -> str:
+    """Return an image's name without the parts that Docker adds by default."""
+    return re.sub(r"^((index\.)?docker\.io/)?(library/)?", "", image).removesuffix(":latest")
 
 
 def base_images(model: ComposeModel) -> set[str]:
