@@ -30,7 +30,7 @@ REPORT_FILES = ("verdict.json", "summary.md", "report.html", "junit.xml")
 def test_all_reports_show_why_environment_is_dirty(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, start: str, ready: str, told: str
 ) -> None:
-    """Every report and the console give the reason, and none claims that each fault was rolled back."""
+    """Every report and the console give the reason, and none claims that no fault remains."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     mesh = FileMesh(tmp_path / "mesh")
     mesh.write(start=start, ready=ready)
@@ -44,4 +44,4 @@ def test_all_reports_show_why_environment_is_dirty(
     assert ended.code == 3, ended
     texts = {name: (out / name).read_text(encoding="utf-8") for name in REPORT_FILES} | {"console": ended.out}
     assert [name for name, text in texts.items() if told not in " ".join(text.split())] == []
-    assert [name for name, text in texts.items() if "each fault was rolled back" in text] == []
+    assert [name for name, text in texts.items() if "no fault remains" in text] == []
