@@ -160,8 +160,8 @@ COMPARED_WHOLE = {
     "DrainSettings", "ExternalMetrics", "GrafanaSettings", "HttpCheck", "IndicatorPrerequisite", "JoinedTemplate",
     "LeaderLease", "LeverCommand", "MemberDescription", "MembersPrerequisite", "MembershipCall", "MembershipDescription",
     "MembershipList", "NamedLeverDescription", "NetworkSettings", "ObserveSettings", "Probe", "Ramp", "ReadinessCheck",
-    "Repeats", "RequestTemplate", "SecretRef", "SecretSource", "ServerAccess", "SimulatedMesh", "StateCheck", "TcpCheck",
-    "TlsFiles", "ValueSource", "WorkloadCheck",
+    "ReadyCheck", "Repeats", "RequestTemplate", "SecretRef", "SecretSource", "ServerAccess", "SimulatedMesh", "StateCheck",
+    "TcpCheck", "TlsFiles", "ValueSource", "WorkloadCheck",
 }  # fmt: skip
 """Types in which either every change or no change counts, so that a new key needs no strictness rule."""
 
