@@ -500,8 +500,8 @@ def _describe_share(share: Share, tolerated_ns: tuple[int, int], *, during: str)
         return f"bad for {bad} of {during}", allowed
     tolerated = format_interval(tolerated_ns[0] - tolerated_ns[0] % _MS, min(tolerated_ns[1], share.observed))
     if bad == format_duration(0):
-        return f"bad for {tolerated} of {during}, which `tolerate` allows", allowed
-    return f"bad for {bad} of {during}, and for {tolerated} more, which `tolerate` allows", allowed
+        return f"bad for {tolerated} of {during}, in outages short enough for `tolerate`", allowed
+    return f"bad for {bad} of {during}, not counting {tolerated} of tolerated outages", allowed
 
 
 def _build_stay_finding(
@@ -533,6 +533,8 @@ def _build_stay_finding(
             longest = f", as part of a longer outage that extended beyond {during}"
         if longest and share.least < _MS and not share.unknown:  # a range from zero would read as undecided
             longest += "; at least one sample was certainly bad"
+        if verdict == "inconclusive" and share.unknown and share.most:
+            unknown += f", so possibly bad for up to {format_duration(min(share.most, share.observed))}"
         sentence = {
             "pass": f"{name} stayed good: {bad} {allowed}{unknown}",
             "fail": f"{name} did not stay good: {bad} {allowed}{longest}",
