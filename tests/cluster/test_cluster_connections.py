@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 
 import pytest
@@ -123,3 +124,35 @@ def test_a_response_without_a_length_is_not_charged_for_the_tunnels_late_close(n
                 result = system.runner.run(system.environment.check("echo-0", HttpCheck(url=url + path), limit))
                 assert result.ok == ok, (url, path, result.detail)
             assert system.runner.run(operation(through_service + path)) == ok, path
+
+
+IMPATIENT_SERVER = """
+import http.server, sys
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version, timeout = "HTTP/1.1", float(sys.argv[1])
+
+    def do_GET(self):
+        self.send_response(200)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
+http.server.ThreadingHTTPServer(("", 8000), Handler).serve_forever()
+"""
+
+
+@nightly
+@pytest.mark.parametrize("keep_alive_s", [1, 2])
+def test_a_tunnel_that_the_member_closed_while_idle_is_no_outage(namespace, keep_alive_s):
+    """The next request starts after the member's keep-alive timeout, but before the port-forward passes on the close."""
+    member = http_member() | {"command": ["python3", "-c", IMPATIENT_SERVER, str(keep_alive_s)]}
+    system = EchoSystem(namespace, workload(member, replicas=1))
+
+    async def check_after(idle_s):
+        await asyncio.sleep(idle_s)
+        return await system.environment.check("echo-0", HttpCheck(url=URL), Duration.parse("500ms"))
+
+    with system.describe(step("stop"), reach="port-forward").claimed():
+        for idle_s in (0, keep_alive_s + 0.05, keep_alive_s + 0.3):
+            result = system.runner.run(check_after(idle_s))
+            assert result.ok, (idle_s, result.detail)

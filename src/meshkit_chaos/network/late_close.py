@@ -16,6 +16,8 @@ import httpx2
 from meshkit_chaos.network.pausable_request_timeout import Stopwatch, current_stopwatch
 from meshkit_chaos.slo import Duration
 
+RELAYED_LIMITS: Final = httpx2.Limits(max_connections=1000, max_keepalive_connections=20, keepalive_expiry=0.9)
+"""A request on a connection whose close is still on its way would time out, and servers' idle timeouts start at one second."""
 _LAG_S: Final = 1.0
 _operation: ContextVar[OperationTimer | None] = ContextVar("operation", default=None)
 

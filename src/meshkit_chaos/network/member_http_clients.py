@@ -30,7 +30,7 @@ SEND_ONCE_REQUEST: Final = {_READ_ONLY_KEY: False}
 _CONNECTION_CLOSED_ERRORS: Final = (httpx2.RemoteProtocolError, httpx2.ReadError, httpx2.WriteError)
 _TRUST_VARIABLES: Final = frozenset({"SSL_CERT_FILE", "SSL_CERT_DIR"})
 TrustCacheKey = tuple[str, str, tuple[int, ...]]
-_USUAL: Final = httpx2.Limits(max_connections=1000, max_keepalive_connections=20, keepalive_expiry=5)
+DIRECT_LIMITS: Final = httpx2.Limits(max_connections=1000, max_keepalive_connections=20, keepalive_expiry=5)
 
 
 class MemberTransport(httpx2.AsyncHTTPTransport):
@@ -92,7 +92,7 @@ def member_client(
     folder: Path,
     *,
     connect: Connect | None = None,
-    limits: httpx2.Limits = _USUAL,
+    limits: httpx2.Limits = DIRECT_LIMITS,
     timeout: float | None = 30,
 ) -> httpx2.AsyncClient:
     """Create an HTTP client for members. If the TLS files are unusable, every request fails with the reason.

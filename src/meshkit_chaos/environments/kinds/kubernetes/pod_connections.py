@@ -23,8 +23,8 @@ from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import ServiceConnector, service_name_of
 from meshkit_chaos.environments.network_vantage_point import HostLocation
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.network.late_close import allow_for_late_close
-from meshkit_chaos.network.member_http_clients import member_client
+from meshkit_chaos.network.late_close import RELAYED_LIMITS, allow_for_late_close
+from meshkit_chaos.network.member_http_clients import DIRECT_LIMITS, member_client
 from meshkit_chaos.network.namespace_control_client import Streams
 from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay, report_tool_failure
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import ConnectionMethod
@@ -111,7 +111,7 @@ class PodConnector(HostLocation):
             if self.uses_tunnel(response.url.host) or self._uses_client_pod(response.url.host):
                 allow_for_late_close(response)
 
-        client = member_client(tls, folder, connect=self.connect)
+        client = member_client(tls, folder, connect=self.connect, limits=DIRECT_LIMITS if self.direct else RELAYED_LIMITS)
         client.event_hooks["response"].append(on_response)
         return client
 
