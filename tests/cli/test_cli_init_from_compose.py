@@ -204,3 +204,15 @@ def test_the_working_directory_stays_that_of_init(source: str, tmp_path: Path, m
     for dry_run in (True, False):
         (mount,) = asyncio.run(ComposeProject(state, dry_run=dry_run).read_files())["services"]["r1"]["volumes"]
         assert Path(mount["source"]).resolve() == tmp_path / "www"
+
+
+def test_the_project_name_never_selects_the_teams_containers(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Labels and users of the Docker API get the run's name, and everything else the usual name."""
+    monkeypatch.setenv("COMPOSE_PROJECT_NAME", "shop")
+    named = {key: {"P": "${COMPOSE_PROJECT_NAME}"} for key in ("labels", "environment")}
+    healer = {"image": "healer", "volumes": ["/var/run/docker.sock:/docker.sock"], **named}
+    assert init(several("r", 2, "redis:7", **named) | {"healer": healer}).code == 0
+    state = _dry_run_state(load_environment_file(Path("chaos/chaos-environment.yaml").resolve()), {})
+    services = asyncio.run(ComposeProject(state).load_models())[0]["services"]
+    assert services["r1"]["environment"]["P"] == "shop"
+    assert services["r1"]["labels"]["P"] == services["healer"]["environment"]["P"] != "shop"

@@ -10,6 +10,7 @@ import pytest
 from small_compose_project import MESH, SCENARIOS, STAGING, write_project
 
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import find_compose
@@ -19,7 +20,6 @@ from meshkit_chaos.environments.kinds.compose.project_isolation import (
     ServiceOverrides,
     isolate_project,
     map_members_to_services,
-    with_named_images,
 )
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE
@@ -195,3 +195,27 @@ def test_every_name_of_a_built_image_gets_the_new_build(image: str, is_built: bo
     services = {"api": {"image": "app", "build": {"context": "/none", "tags": ["app:stable"]}}, "worker": {"image": image}}
     isolated = isolate_project({"services": services}, "own", {})["services"]
     assert isolated["worker"]["image"] == (isolated["api"]["image"] if is_built else image)
+
+
+@pytest.mark.parametrize(
+    ("build", "kept"),
+    [
+        ({"dockerfile_inline": "FROM shop-base"}, "shop-base"),
+        ({"dockerfile_inline": "from docker.io/library/core:1 AS x"}, "core:1"),
+        ({"dockerfile_inline": "FROM \\\n  ${BASE:-core}:${TAG}"}, "core:1"),
+        ({"dockerfile_inline": "FROM scratch\nRUN --mount=from=hub:5000/lib,target=/x true"}, "hub:5000/lib"),
+        ({"args": {"BASE": "core:1"}}, "core:1"),
+        ({"additional_contexts": {"x": "docker-image://core:1"}}, "core:1"),
+        ({"dockerfile_inline": "FROM core:2"}, "meshkit-chaos-base:"),
+        ({"dockerfile_inline": "FROM hub:5000/core:1\nFROM hard-core:1\nRUN core"}, "meshkit-chaos-base:"),
+    ],
+)
+def test_a_base_image_keeps_only_the_name_that_another_build_uses(build: dict, kept: str) -> None:
+    """Under a private name, the other build would start from the team's old image."""
+    services = {
+        "base": {"build": {"context": "/none", "tags": ["core:1", "hub:5000/lib"]}},
+        "web": {"build": {"context": "/none"} | build},
+    }
+    base = with_named_images({"services": services}, "shop")["services"]["base"]
+    assert base["image"].startswith(kept)
+    assert "tags" not in base["build"]

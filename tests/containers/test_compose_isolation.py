@@ -196,3 +196,55 @@ def test_a_config_that_a_job_writes_comes_from_the_copy(corner: Sandbox, section
     )
     run = corner.run("trial")
     assert (run.ended(within=120), (corner.folder / "gen/text").read_text()) == (0, "old"), run.said()
+
+
+def assert_passes_without_new_paths(corner: Sandbox, compose: str) -> None:
+    """Run a scenario on member ``a``, and check that the directory ``files`` has the same entries afterwards."""
+    write_project(corner.folder, mesh_of("[a]"), compose)
+    write_scenario(
+        corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", "{recover: answers, within: 10s, settle: 1s}"
+    )
+    before = set(corner.folder.glob("files/**/*"))
+    run = corner.run("trial")
+    assert (run.ended(within=120), set(corner.folder.glob("files/**/*"))) == (0, before), run.said()
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(
+    ("key", "check"),
+    [
+        ("container_name: '${COMPOSE_PROJECT_NAME}_db'", "ping -c1 shop_db"),
+        ("volumes: ['./files/${COMPOSE_PROJECT_NAME}:/etc/app:ro']", "grep yes /etc/app/env"),
+        ("env_file: 'files/${COMPOSE_PROJECT_NAME}/env'", "env | grep FOUND=yes"),
+        ("environment: {DB: '${COMPOSE_PROJECT_NAME}'}", "env | grep DB=shop"),
+    ],
+)
+def test_the_project_name_variable_keeps_its_usual_value(corner: Sandbox, key: str, check: str) -> None:
+    """The member exits unless it sees what it would see under ``compose up``."""
+    (corner.folder / "files/shop").mkdir(parents=True)
+    (corner.folder / "files/shop/env").write_text("FOUND=yes")
+    (corner.folder / ".env").write_text("COMPOSE_PROJECT_NAME=shop")
+    assert_passes_without_new_paths(corner, f"services: {{a: {shell_service(f'{check} || exit 1', key)}}}")
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("engine")
+def test_a_missing_read_only_source_is_not_created_on_the_host(corner: Sandbox) -> None:
+    """The mount still shows what is written below it through another mount."""
+    mounts = "volumes: ['./files/certs:/certs:ro', './files/out:/seen:ro', './files/out/new:/new']"
+    member = shell_service("touch /new/x && ls /certs /seen/new/x || exit 1", mounts)
+    assert_passes_without_new_paths(corner, f"services: {{a: {member}}}")
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("engine")
+def test_a_member_runs_the_new_build_under_any_of_its_tags(corner: Sandbox) -> None:
+    """The tag does not exist before the run, and the member's image is named after the project."""
+    (corner.folder / "app").mkdir()
+    (corner.folder / "app/Dockerfile").write_text("FROM local/busybox\nENV BUILT=yes")
+    build = "{context: app, tags: ['shop/app:stable']}"
+    member = shell_service("env | grep BUILT=yes || exit 1").replace("local/busybox", "'${COMPOSE_PROJECT_NAME}/app:stable'")
+    assert_passes_without_new_paths(
+        corner, f"name: shop\nservices: {{a: {member}, job: {{build: {build}, command: [busybox, 'true']}}}}"
+    )

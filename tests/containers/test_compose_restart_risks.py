@@ -80,6 +80,8 @@ volumes:
     ("change", "code", "warns"),
     [
         ("mv site assets", 2, False),
+        ("rmdir store", 2, False),
+        ("mv store old && mkdir store", 0, True),
         ("rm app.conf", 2, False),
         ("rm agent.conf", 2, False),
         ("sed -i s/a/b/ app.conf", 0, True),
@@ -89,11 +91,13 @@ volumes:
 )
 def test_a_bind_mount_that_changed_after_the_start(corner, engine, change, code, warns) -> None:
     """No member is killed that could not come back with its files."""
-    subprocess.run(["sh", "-c", "mkdir site && touch app.conf agent.conf"], cwd=corner.folder, check=True)
+    subprocess.run(["sh", "-c", "mkdir site store && touch app.conf agent.conf"], cwd=corner.folder, check=True)
     compose = f"""
 services:
-  a: {shell_service("true", "volumes: ['./site:/site', './app.conf:/app.conf:ro']")}
+  a: {shell_service("true", "volumes: ['./site:/site', 'store:/store', './app.conf:/app.conf:ro']")}
   agent: {shell_service("true", "pid: 'service:a'", "volumes: ['./agent.conf:/agent.conf']")}
+volumes:
+  store: {{driver_opts: {{type: none, o: bind, device: {corner.folder}/store}}}}
 """
     with running_project(corner.folder, mesh_of("[a]", STAGING), compose):
         subprocess.run(["sh", "-c", change], cwd=corner.folder, check=True)

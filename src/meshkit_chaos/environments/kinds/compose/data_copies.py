@@ -67,6 +67,12 @@ async def copy_to_volume(containers: ProjectContainers, source: str, *, volume: 
     return DataCopy(source=source, volume=volume, path=path if is_directory else path + _MOUNT_POINT, is_directory=is_directory)
 
 
+async def exists_on_host(containers: ProjectContainers, path: str, *, image: str) -> bool:
+    """Return whether a path exists on the Engine's host, whose files this process may not see."""
+    async with _mounted(containers, path, image, read_only=True) as container:
+        return bool(container)
+
+
 @contextlib.asynccontextmanager
 async def _mounted(containers: ProjectContainers, source: str, image: str, *, read_only: bool) -> AsyncIterator[str]:
     """Create a container that mounts ``source``, and yield its API path, or "" if the source is a path that does not exist."""

@@ -10,10 +10,17 @@ from typing import Final
 
 from msgspec import Struct
 
+from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
 from meshkit_chaos.environments.kinds.compose.compose_model import external_names
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
-from meshkit_chaos.environments.kinds.compose.data_copies import DataCopy, copy_to_volume, create_volume, with_copies
+from meshkit_chaos.environments.kinds.compose.data_copies import (
+    DataCopy,
+    copy_to_volume,
+    create_volume,
+    exists_on_host,
+    with_copies,
+)
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import binaries_directory, specs_by_service
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
@@ -22,9 +29,9 @@ from meshkit_chaos.environments.kinds.compose.project_isolation import (
     isolate_project,
     map_members_to_services,
     run_service_name,
-    with_named_images,
 )
 from meshkit_chaos.environments.kinds.compose.project_survey import Survey
+from meshkit_chaos.environments.kinds.compose.shared_data import find_missing_sources
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
@@ -92,10 +99,15 @@ class ProjectDeployment:
             with_named_images(model, original["name"])["services"],
             compose_settings_of(self._state.description).within,
         )
+        missing = [
+            place
+            for place in find_missing_sources(model, survey.places)
+            if not await exists_on_host(self._containers, place.source, image=services[place.services[0]]["image"])
+        ]
         copies: list[DataCopy] = []
         try:
             async with asyncio.timeout(within.seconds):
-                for place in (place for place in survey.places if not place.why_not_copied):
+                for place in (place for place in (*missing, *survey.places) if not place.why_not_copied):
                     volume, image = f"{self._containers.project}-copy-{len(copies) + 1}", services[place.services[0]]["image"]
                     copies.append(await copy_to_volume(self._containers, place.source, volume=volume, image=image))
         except TimeoutError:

@@ -6,6 +6,7 @@ The project is passed to Compose on stdin, because it contains the values of var
 from __future__ import annotations
 
 import contextlib
+import copy
 import json
 import re
 import tempfile
@@ -14,11 +15,12 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.external_tool_runner import capture_output
+from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
 from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env, find_compose
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.engine_socket_users import find_socket_users
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_for_marker, saved_engine_variables
-from meshkit_chaos.environments.kinds.compose.project_isolation import with_named_images
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState
@@ -52,18 +54,35 @@ class ComposeProject:
         self._models: tuple[ComposeModel, ComposeModel] | None = None
 
     async def load_models(self) -> tuple[ComposeModel, ComposeModel]:
-        """Return the project under the run's name and under its usual name."""
+        """Return the project for the run, and the project as ``compose up`` reads it.
+
+        They differ only where ``${COMPOSE_PROJECT_NAME}`` selects containers: in labels, and in services that use the Docker
+        API. Those get the run's name, so that they do not select the team's stack.
+        """
         if self._models is None:
-            model = await self.read_files()
-            self._models = (model, model)
-            with contextlib.suppress(EnvironmentProblem):  # the directory's name may not be a valid project name
-                self._models = (model, await self.read_files(usual_name=True))
+            original = await self.read_files()
+            model = copy.deepcopy(original)
+            with contextlib.suppress(EnvironmentProblem):  # the name may be part of an env file's path
+                renamed = (await self._read_files_as(self._name))["services"]
+                api_users = find_socket_users(original, self._engine.get("DOCKER_HOST", ""))
+                for name, service in model["services"].items():
+                    keys = {"labels", "environment", "command", "entrypoint"} if name in api_users else {"labels"}
+                    service.update({key: value for key, value in renamed.get(name, {}).items() if key in keys})
+            self._models = (model, original)
         return self._models
 
-    async def read_files(self, *, usual_name: bool = False) -> ComposeModel:
+    async def read_files(self) -> ComposeModel:
         """Return the user's Compose files merged by Compose, with ``extends``, ``include``, profiles and variables resolved."""
+        try:
+            return await self._read_files_as(None)
+        except EnvironmentProblem as error:
+            if "project name" not in error.message:
+                raise
+            return await self._read_files_as(self._name)  # the directory's name is not a valid project name
+
+    async def _read_files_as(self, project: str | None) -> ComposeModel:
         options = (
-            *(() if usual_name else (f"--project-name={self._name}",)),
+            *((f"--project-name={project}",) if project else ()),
             *(f"--file={self._folder / file}" for file in self._settings.files),
             *(f"--profile={profile}" for profile in self._settings.profiles),
         )

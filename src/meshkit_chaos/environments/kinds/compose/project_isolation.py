@@ -6,16 +6,13 @@ port numbers. Each container keeps the host names that it has under ``compose up
 
 from __future__ import annotations
 
-import contextlib
 import copy
-import hashlib
 import json
-import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
 from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, replica_count
 from meshkit_chaos.environments.kinds.compose.containers import (
     HOOKS_LABEL,
@@ -78,51 +75,6 @@ def run_service_name(member: str, service: str) -> str:
     The first replica keeps the original name, so that references to the service still work.
     """
     return service if member in {service, to_member_name(service), f"{to_member_name(service)}-1"} else member
-
-
-def with_named_images(model: ComposeModel, original_name: str) -> ComposeModel:
-    """Return a copy of a Compose project in which every built image has a private name that is the same for all runs.
-
-    Otherwise a build would leave an image behind for every run, or replace the image of the team's own stack. An image that
-    another Dockerfile builds on must keep its name.
-    """
-    model, renamed, bases = copy.deepcopy(model), dict[str, str](), base_images(model)
-    for name, service in model["services"].items():
-        service.pop("profiles", None)  # only enabled services are left
-        if "build" in service and service.get("image") not in bases:
-            tags = service["build"].pop("tags", None) or ()
-            recipe = hashlib.sha256(json.dumps(service["build"], sort_keys=True).encode()).hexdigest()[:12]
-            original = service.get("image", f"{original_name}-{name}")
-            service["image"] = f"meshkit-chaos-{to_member_name(name)}:{recipe}"
-            renamed |= dict.fromkeys(map(_short_image_name, (original, *tags)), service["image"])
-    for service in model["services"].values():
-        if (image := _short_image_name(service.get("image", ""))) in renamed:
-            service["image"] = renamed[image]
-    return model
-
-
-def _short_image_name(image: str) -> str:
-    """Return an image's name without the parts that Docker adds by default."""
-    return re.sub(r"^((index\.)?docker\.io/)?(library/)?", "", image).removesuffix(":latest")
-
-
-def base_images(model: ComposeModel) -> set[str]:
-    """Return the images that the project builds, and that the build of another of its services mentions."""
-    built = {name: service for name, service in model["services"].items() if "build" in service}
-    words: dict[str, set[str]] = {}
-    for name, service in built.items():
-        build = service["build"]
-        text = f"{json.dumps(build.get('args'))} {build.get('dockerfile_inline', '')}"
-        with contextlib.suppress(OSError):
-            dockerfile = Path(build.get("context", ""), build.get("dockerfile", "Dockerfile")).read_text("utf-8", "replace")
-            text += " ".join(re.findall(r"(?im)^ *(?:FROM|ARG) .*|--from=\S+", dockerfile))
-        words[name] = set(re.split(r"[^\w./-]+", text))
-    images = {name: service["image"] for name, service in built.items() if "image" in service}
-    return {
-        image
-        for name, image in images.items()
-        if any(image.partition(":")[0] in mentioned for other, mentioned in words.items() if images.get(other) != image)
-    }
 
 
 def isolate_project(

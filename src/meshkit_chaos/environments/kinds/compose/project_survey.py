@@ -9,6 +9,7 @@ from pathlib import Path
 
 from meshkit_chaos.environments.command_allowlist import environment_commands, scenario_commands
 from meshkit_chaos.environments.configured_requests import address_of, network_checks
+from meshkit_chaos.environments.kinds.compose.built_images import base_images
 from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, external_names, parse_duration
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.container_processes import describe_shared_processes
@@ -39,7 +40,6 @@ from meshkit_chaos.environments.kinds.compose.network_faults import describe_sha
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_isolation import (
     ServiceOverrides,
-    base_images,
     isolate_project,
     map_members_to_services,
 )
@@ -119,7 +119,7 @@ async def survey_project(
         *(f"{reason}, which is outside the project" for port, reason in used.items() if port not in needed),
         *(
             f"a run replaces the image {image}, because another Dockerfile needs that name"
-            for image in sorted(base_images(model))
+            for image in sorted(base_images(model, original["name"]))
         ),
     ]
     if needed:

@@ -9,6 +9,7 @@ from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.fault_requirements import uses_action
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
+from meshkit_chaos.environments.kinds.compose.shared_data import backing_directory
 from meshkit_chaos.environments.kinds.compose.stale_bind_mounts import check_bind_mounts
 from meshkit_chaos.plan import InjectNode, Plan
 
@@ -24,7 +25,8 @@ async def find_restart_risks(
     in_memory = {one["Name"] for one in volumes if (one["Options"] or {}).get("type") in {"tmpfs", "ramfs"}}
     warnings = list(_describe_risks(containers, members, plans, in_memory))
     if _may_restart(plans) and (await locate_engine(engine)).direct:
-        warnings += check_bind_mounts(_with_sidecars(containers, members))
+        bound = {one["Name"]: backing_directory(one["Options"] or {}) for one in volumes}
+        warnings += check_bind_mounts(_with_sidecars(containers, members), bound)
     return warnings
 
 

@@ -65,6 +65,11 @@ def _overlaps(source: str, mount: Mapping[str, str]) -> bool:
     return contains(source, mounted) or contains(mounted, source)
 
 
+def backing_directory(options: Mapping[str, str]) -> str:
+    """Return the host directory that a volume with these driver options is bound to, or ""."""
+    return options.get("device", "") if {"bind", "rbind"} & set(options.get("o", "").split(",")) else ""
+
+
 def outside_source(model: ComposeModel, mount: ComposeModel) -> str:
     """Return the host path or the name of the external volume behind a mount, or "" if it is neither."""
     source = mount.get("source", "")
@@ -72,8 +77,7 @@ def outside_source(model: ComposeModel, mount: ComposeModel) -> str:
         volume = (model.get("volumes") or {}).get(source, {})
         if volume.get("external"):
             return str(volume["name"])
-        options = volume.get("driver_opts") or {}
-        source = options.get("device", "") if {"bind", "rbind"} & set(options.get("o", "").split(",")) else ""
+        source = backing_directory(volume.get("driver_opts") or {})
     return os.path.realpath(source.replace("$$", "$")) if source.startswith("/") else ""
 
 
@@ -106,6 +110,23 @@ def find_shared_places(model: ComposeModel, *, shared: Collection[str], volume_p
             reason = f"it is read-only, but the socket or pipe {Path(found).name} still takes requests"
             places.append(SharedPlace(source=source, services=tuple(dict.fromkeys(services)), why_not_copied=reason))
     return [*places, *_find_other_storage(model)]
+
+
+def find_missing_sources(model: ComposeModel, places: Sequence[SharedPlace]) -> list[SharedPlace]:
+    """Return the read-only bind mounts whose source this user cannot find. Docker would create a missing one on the host."""
+    readers = {
+        outside_source(model, mount): name
+        for name, service in model["services"].items()
+        for mount in service.get("volumes") or ()
+        if "bind" in mount and mount["bind"].get("create_host_path", True)
+    }
+    return [
+        SharedPlace(source=source, services=(name,))
+        for source, name in sorted(readers.items())
+        if source
+        and not os.path.lexists(source)
+        and not any(contains(one.source, source) or (one.why_not_copied and contains(source, one.source)) for one in places)
+    ]
 
 
 def _find_socket(root: str, *, skip: Collection[str]) -> str:

@@ -17,14 +17,21 @@ from meshkit_chaos.errors import EnvironmentProblem
 _WORKING_DIR_LABEL: Final = "com.docker.compose.project.working_dir"
 
 
-def check_bind_mounts(containers: Mapping[str, Container]) -> Iterator[str]:
-    """Yield a warning for each changed source on this machine. Raises EnvironmentProblem if one is missing."""
+def check_bind_mounts(containers: Mapping[str, Container], bound_volumes: Mapping[str, str]) -> Iterator[str]:
+    """Yield a warning for each changed source on this machine. Raises EnvironmentProblem if one is missing.
+
+    ``bound_volumes`` has the host directory behind each volume, if there is one.
+    """
     for name, container in containers.items():
-        for mount in (one for one in container.facts["Mounts"] or () if one["Type"] == "bind"):
-            source = Path(mount["Source"])
+        for mount in container.facts["Mounts"] or ():
+            if not (path := mount["Source"] if mount["Type"] == "bind" else bound_volumes.get(mount.get("Name"))):
+                continue
+            source = Path(path)
             with contextlib.suppress(PermissionError):  # only the Engine can read the path
                 if not source.exists():
-                    message = f"{name} mounts {source}, which no longer exists, so a restart would mount an empty directory"
+                    message = (
+                        f"{name} mounts {source}, which no longer exists, so a restart would fail or mount an empty directory"
+                    )
                     if Path(container.labels.get(_WORKING_DIR_LABEL, source)).is_dir():
                         raise EnvironmentProblem(message, hint="restore the path, or run `docker compose up`")
                     yield message  # this process may run in a container that does not see the host's files
