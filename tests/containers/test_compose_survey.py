@@ -158,3 +158,20 @@ def test_commands_that_would_address_the_teams_stack(command: str, rejected: boo
     """Container names and published ports are rejected, and templates are accepted."""
     uses = [CommandUse("action", tuple(command.split()))]
     assert bool(list(find_command_conflicts({"name": "shop", "services": {"db": {}}}, uses, renumbered={7001}))) == rejected
+
+
+@pytest.mark.parametrize(
+    ("service", "warnings"),
+    [
+        ({"network_mode": "bridge", "external_links": ["legacy:db"]}, 2),
+        ({"network_mode": "shop_default"}, 1),
+        ({"network_mode": "host"}, 1),
+        ({"network_mode": "container:vpn"}, 1),
+        ({"network_mode": "service:db"}, 0),
+        ({"network_mode": "none"}, 0),
+        ({}, 0),
+    ],
+)
+def test_every_way_into_a_shared_network_gives_a_warning(service, warnings) -> None:
+    """A copy in such a network can write to the team's containers."""
+    assert len(list(describe_outside_references({"services": {"a": service}}))) == warnings

@@ -230,6 +230,10 @@ def describe_outside_references(model: ComposeModel) -> Iterator[str]:
     for network in external_names(model, "networks").values():
         yield f"the run's containers join the external network {network}, where they can reach other containers and be reached"
     for name, service in model["services"].items():
+        if (mode := service.get("network_mode", "none")) != "none" and ":" not in mode:
+            yield f"{name} joins the shared network `{mode}`, where it can reach other containers and be reached"
+        for link in service.get("external_links") or ():
+            yield f"{name} may change a container outside the project, through `external_links: {link}`"
         for key in ("network_mode", "pid", "ipc", "volumes_from"):
             values = service.get(key) or ()
             for value in [values] if isinstance(values, str) else values:
