@@ -225,7 +225,7 @@ def _recover_run(
         hint = (
             "; if the new build was deployed on purpose, add --accept"
             if any(one.endswith(BUILD_DIFFERENCES) for one in outcome.left)
-            else "; restore that by hand and recover again, or add --accept to keep the change"
+            else "; recover again once that has settled or you have restored it, or add --accept to keep the change"
             if any(one.endswith(SETTING_DIFFERENCE) for one in outcome.left)
             else f"; start the members and recover again, or remove {folder} if the system was removed or renumbered"
             if options.accept and (folder := environment or _find_state_directory(run))

@@ -97,7 +97,7 @@ def format_verdict_table(
         lines += _wrap(SIMULATED_NOTE, width=columns, indent="  ")
     lines += _wrap(f"build {format_subject(invocation.subject)}", width=columns, indent="  ")
     if invocation.environment == "dirty" and recover and not was_torn_down(invocation.runs):
-        lines += ["", f"  clean up first: {one_line(recover)}"]
+        lines += ["", f"  clean up first: {one_line(recover)} --wait 5m"]
     lines += _format_suggested_scenario(invocation, width=columns)
     lines += [""] if reports else []
     lines += [f"  {one_line(name):<12} {one_line(path)}" for name, path in reports]
