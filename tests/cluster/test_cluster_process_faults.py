@@ -167,3 +167,23 @@ def test_eviction_respects_the_disruption_budget(namespace):
         eventually(lambda: namespace.get("pdb", "echo")["status"]["disruptionsAllowed"], what="the budget allows it")
         system.pull(*calls)
         assert system.observe()["echo-0"].identity != before["echo-0"].identity
+
+
+@nightly
+@pytest.mark.parametrize("extra", [{}, {"may_exit": ["target"]}], ids=["plain", "may exit"])
+def test_a_run_that_replaces_a_pod_in_back_off_does_not_pass(namespace, extra):
+    """Without a request, the back-off cannot be skipped. The run also warns that the pod would lose its added label."""
+    member = container(resources={}, volumeMounts=[], command=["httpd", "-f", "-p", "8000"], image="localhost/busybox:1")
+    system = EchoSystem(namespace, workload(member, replicas=1, volumes=[], terminationGracePeriodSeconds=1))
+    check = {"http": {"url": "http://${member.host}:8000/", "status": [404]}}
+    system.describe(
+        step("kill") | extra,
+        file={"indicators": {"up": {"probe": check | {"every": "500ms", "timeout": "1s"}}}},
+        ready=check | {"within": "40s"},
+    )
+    namespace.kubectl("label", "pod", "echo-0", "role=primary")
+    uid, codes = namespace.get("pod", "echo-0")["metadata"]["uid"], []
+    while len(codes) < 5 and namespace.get("pod", "echo-0")["metadata"]["uid"] == uid:
+        codes.append(system.run("run"))
+    assert (set(codes[:-1]), codes[-1]) == ({0}, 2), system.output
+    assert all(words in system.output for words in ("(role=primary)", "restart was not tested")), system.output

@@ -13,15 +13,17 @@ from meshkit_chaos.run_journal.gateway_outage_finder import NOTED_WITHIN_NS
 def find_outside_changes(record: Record) -> tuple[ExcusedPeriod, ...]:
     """Return a period from each outside change to the end of the run.
 
-    Custom actions, and systems that fence their members, use the same APIs as an outsider. Runs with either have no periods.
+    Custom actions, and systems that fence their members, use the same APIs as an outsider. In runs with either, only the
+    tool's own replacement of a member counts.
     """
-    for _, intent in record.of(ev.FaultIntended):
-        if intent.may_exit or any(isinstance(one, Impose) and isinstance(one.condition, NamedLever) for one in intent.calls):
-            return ()
+    may_be_intended = any(
+        intent.may_exit or any(isinstance(one, Impose) and isinstance(one.condition, NamedLever) for one in intent.calls)
+        for _, intent in record.of(ev.FaultIntended)
+    )
     return tuple(
         ExcusedPeriod(start=one.outside_at - NOTED_WITHIN_NS, end=record.entries[-1].t, reason=f"{one.where}: {one.message}")
         for _, one in record.of(ev.ProblemNoted)
-        if one.outside_at is not UNSET
+        if one.outside_at is not UNSET and (one.replaced_at is not UNSET or not may_be_intended)
     )
 
 

@@ -409,7 +409,7 @@ class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     """The tool, a plug-in or a service had a problem, and the run continued. If something outside the run changed the system,
     ``outside_at`` is the time at which that was noticed, and the run cannot pass. If a revert had to replace a working
     member or erase its data, or a kill was harsher than a crash, ``replaced_at`` is the time of that, and later
-    failures are inconclusive.
+    failures are inconclusive. Both are set if the replacement may have hidden a failure.
     With ``ends_observation``, the run only waits for health checks from now on, and later samples are not evaluated.
     """
 

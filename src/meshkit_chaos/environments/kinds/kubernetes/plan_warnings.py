@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from meshkit_chaos.environments.configured_requests import host_of, network_checks
-from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import vary_resources
+from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import is_replaceable, vary_resources
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     BUDGETS,
@@ -91,9 +91,12 @@ async def _warn_about_steps(
         for step in fault_steps(plan.scenario.steps):
             targets = members if CATALOGUE[step.fault].drains else possible_targets(step, plan, pods)
             replaceable |= targets if _replaces_pods(step) or step.fault in LIMITED_RESOURCE else {}
+            replaceable |= {
+                name: pod for name, pod in targets.items() if _may_back_off(step, pod, mesh) and is_replaceable(pod)
+            }
             for pod in targets.values():
                 warnings += (f"{plan.scenario.id}: {line}" for line in _warn_about_step(step, pod, mesh))
-    return warnings + await find_replacement_risks(api, mesh, replaceable.values())
+    return warnings + await find_replacement_risks(api, mesh, replaceable)
 
 
 def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) -> Iterator[str]:
@@ -125,11 +128,13 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         yield "a blocked port stays open to probes, workloads and pods that the environment file does not list"
     if step.parameters.get("links") == "everyone" and step.fault != "dns-failure":
         yield "`links: everyone` covers only members and dependencies; list any proxy between them under `dependencies`"
-    if mesh.helper_image and step.fault in {"kill", "stop", "restart"} and pod.restarts and not vary_resources(pod):
-        yield (
-            f"{container} has restarted before, so the kubelet's back-off may prolong the fault, or the revert may replace the "
-            "pod: give it a memory request"
-        )
+    if _may_back_off(step, pod, mesh):
+        outcome = ", or the revert may replace the pod and give no verdict" if is_replaceable(pod) else ""
+        yield f"once {container} has restarted, the kubelet's back-off may prolong the fault{outcome}: give it a memory request"
+
+
+def _may_back_off(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) -> bool:
+    return bool(mesh.helper_image) and step.fault in {"kill", "stop", "restart"} and not vary_resources(pod)
 
 
 def _replaces_pods(step: FaultStep) -> bool:

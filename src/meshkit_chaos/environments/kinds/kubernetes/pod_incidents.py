@@ -46,8 +46,13 @@ class PodIncidents:
             where=where, message=message, replaced_at=at if emptied or pod.ready else UNSET, erased=bool(emptied)
         )
         self._notes.setdefault((where, message), event)
-        if emptied and (broken or (not pod.ready and self.restart_failed(pod))):
-            self.note(where, "it had not recovered from its exit, and emptying its volumes may have repaired it", outside=True)
+        if broken or (not pod.ready and self.restart_failed(pod)):
+            self.note_untested_restart(pod, "it had not recovered from its exit, and the replacement may have repaired it")
+
+    def note_untested_restart(self, pod: MemberPod, message: str) -> None:
+        """Rule out a pass. A new pod runs its init containers and loses the stale state that can break a restart."""
+        where, now = f"pod {pod.name}", SystemClock().monotonic_ns()
+        self._notes.setdefault((where, message), ProblemNoted(where=where, message=message, outside_at=now, replaced_at=now))
 
     def note_delayed_kill(self, pod: MemberPod) -> None:
         """Report that a kill is harsher than a real crash, so that the system is not blamed for the outage."""

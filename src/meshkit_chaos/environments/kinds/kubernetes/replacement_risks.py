@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import re
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NODES, WORKLOADS, KubeObject, dig, name_of
@@ -10,25 +12,42 @@ from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import list_if_allowed
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 
+_KUBERNETES_LABEL: Final = re.compile(
+    r"pod-template-hash|controller-revision-hash|(apps|statefulset|topology)\.kubernetes\.io/"
+)
 
-async def find_replacement_risks(api: KubeApi, mesh: KubernetesSettings, pods: Collection[MemberPod]) -> list[str]:
-    """Return a warning for each of these pods whose node takes no new pod, or whose template has changed."""
+
+async def find_replacement_risks(api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod]) -> list[str]:
+    """Return a warning for each of these pods whose node takes no new pod, or that differs from its template."""
     if not pods:
         return []
     nodes, warnings = await list_if_allowed(api, NODES.path()), []
     if nodes is None:
         warnings.append("this user may not list nodes: if a member's node is cordoned, its replaced pod may stay Pending")
-    for pod in pods:
+    for pod in pods.values():
         for reason in (one for node in nodes or () if name_of(node) == pod.node for one in _find_obstacles(node, pod)):
             warnings.append(
                 f"the node {pod.node} {reason}: if the run replaces pod {pod.name}, the new pod cannot return there, and stays "
                 "Pending if no other node fits"
             )
-    for group in (group for group in mesh.groups if group.kind == "statefulset"):
-        status = dig(await api.find(WORKLOADS[group.kind].path(mesh.namespace, group.workload)), "status", {})
-        if status.get("updatedReplicas", 0) < status.get("replicas", 0):
+    for group in mesh.groups:
+        workload = await api.find(WORKLOADS[group.kind].path(mesh.namespace, group.workload))
+        warnings += _describe_added_labels(workload or {}, [pod for name, pod in pods.items() if name in group.members])
+        status = dig(workload, "status", {})
+        if group.kind == "statefulset" and status.get("updatedReplicas", 0) < status.get("replicas", 0):
             warnings.append(f"{group.label} has an unfinished update, so a pod that the run replaces may get the new template")
     return warnings
+
+
+def _describe_added_labels(workload: KubeObject, pods: Collection[MemberPod]) -> Iterator[str]:
+    template = dig(workload, "spec.template.metadata.labels", {})
+    for pod in pods:
+        differing = dig(pod.raw, "metadata.labels", {}).items() - template.items()
+        if added := sorted(f"{key}={value}" for key, value in differing if not _KUBERNETES_LABEL.match(key)):
+            yield (
+                f"pod {pod.name} has labels that its template lacks ({', '.join(added)}): if the run replaces the pod, they "
+                "are lost unless a controller sets them again"
+            )
 
 
 def _find_obstacles(node: KubeObject, pod: MemberPod) -> Iterator[str]:

@@ -86,7 +86,7 @@ class ActionContext:
     async def replace_pod(self, pod: MemberPod, reason: str) -> None:
         """Delete a pod so that its workload creates a new one, and wait until it is gone. The report gives the ``reason``."""
         began = SystemClock().monotonic_ns()
-        broken = bool(pod.temporary_volumes) and await self._fails_to_start(pod)
+        broken = await self._fails_to_start(pod)
         for member in (member for member, one in self.pods.last.items() if one.uid == pod.uid):
             self.starts.record_stopping(member, pod)
         self.incidents.expect_deletion(pod)

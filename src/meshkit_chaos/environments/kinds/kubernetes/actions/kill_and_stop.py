@@ -21,7 +21,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects impo
 from meshkit_chaos.environments.kinds.kubernetes.actions.network_faults import LINKS_NOTE
 from meshkit_chaos.environments.kinds.kubernetes.actions.process_faults import PodProcesses
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import is_limited
-from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import skip_backoff
+from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import is_replaceable, skip_backoff, starts_soon
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, PODS, WORKLOADS, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import HELD_SUFFIX, SIGKILL_EXIT_CODE, MemberPod
@@ -133,16 +133,20 @@ class PodStopper:
                     await scope.api.wait_for_object(
                         PODS.path(scope.namespace), pod.name, lambda now: not MemberPod(now or {}, pod.container).running
                     )
-        if pod.restarts and not is_limited(pod, notes) and not await skip_backoff(scope, member, pod):
-            alone = len(pod.raw["spec"]["containers"]) == 1 and LINKS_NOTE not in notes
-            if pod.restarts > 1 and alone and not pod.temporary_volumes:
-                await scope.replace_pod(pod, "the kubelet's back-off would have delayed its restart")
-                return
+        may_back_off = pod.restarts and not is_limited(pod, notes) and not await skip_backoff(scope, member, pod)
+        if pod.held:
+            await self._set_held(pod, held=False)
+        if not may_back_off:
+            return
+        if pod.restarts > 1 and is_replaceable(pod) and LINKS_NOTE not in notes and not await starts_soon(scope, pod):
+            scope.incidents.note_untested_restart(
+                pod, "its restart was not tested, because a new pod starts afresh; give it a memory request, or run again"
+            )
+            await scope.replace_pod(pod, "the kubelet's back-off delayed its restart")
+        else:
             scope.incidents.note(
                 f"pod {pod.name}", "the kubelet's back-off may have delayed its restart, and prolonged the fault"
             )
-        if pod.held:
-            await self._set_held(pod, held=False)
 
     async def _set_held(self, pod: MemberPod, *, held: bool) -> None:
         container = {"name": pod.container, "image": pod.image + (HELD_SUFFIX if held else "")}

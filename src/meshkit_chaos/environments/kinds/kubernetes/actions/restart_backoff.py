@@ -7,6 +7,7 @@ skips the delay once, whereas a real crash loop still backs off.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from decimal import Decimal
 from typing import Final
@@ -17,11 +18,12 @@ from msgspec import Struct
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import Resources, container_key
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig, parse_quantity
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, parse_quantity
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
 
 _NOTE_PREFIX: Final = "requests-"
+_LONGEST_WAIT_S: Final = 15.0
 
 
 class _RequestRecord(Struct, frozen=True, kw_only=True):
@@ -59,6 +61,24 @@ async def skip_backoff(scope: ActionContext, member: str, pod: MemberPod) -> boo
         await _resize(scope, record, varied)
         return True
     await scope.lease.renew({_note_key(record): ""})
+    return False
+
+
+def is_replaceable(pod: MemberPod) -> bool:
+    """Return whether a pod may be deleted to end its back-off."""
+    return len(pod.raw["spec"]["containers"]) == 1 and not pod.temporary_volumes
+
+
+async def starts_soon(scope: ActionContext, pod: MemberPod) -> bool:
+    """Wait for a released container to start, but leave most of the readiness timeout for a replacement pod."""
+
+    def has_started(found: KubeObject | None) -> bool:
+        return found is None or MemberPod(found, pod.container).restarts != pod.restarts
+
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(min(_LONGEST_WAIT_S, scope.ready_within.seconds / 4)):
+            await scope.api.wait_for_object(PODS.path(scope.namespace), pod.name, has_started)
+            return True
     return False
 
 
