@@ -107,3 +107,16 @@ volumes:
         assert (run.ended(within=180), "has changed since" in run.said()) == (code, warns), run.said()
         untouched = engine.inspect("staging-a-1")["State"]["StartedAt"] == before
         assert untouched == ("no longer exists" in " ".join(run.said().split())) == bool(code)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("fault", "unlimited"), [("cpu-pressure, with: {share: 5%}", "b"), ("memory-pressure, with: {left: 8mb}", "a")]
+)
+def test_plan_names_the_limits_that_docker_cannot_unset(corner: Sandbox, fault: str, unlimited: str) -> None:
+    """A member with a limit of its own gets exactly that limit back."""
+    compose = f"services: {{a: {shell_service('true', 'cpus: 1')}, b: {shell_service('true', 'mem_limit: 64m')}}}"
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), compose):
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{count: 1}}, hold: 4s}}", RECOVERS)
+        printed = corner.command("plan", "--format=json")[1]
+        assert (printed.count("cannot unset"), f"limit, so {unlimited} may keep" in printed) == (1, True), printed

@@ -1,4 +1,4 @@
-"""Warns about what the containers of a running project can lose when a fault restarts them."""
+"""Warns about what the containers of a running project can lose when a fault restarts or limits them."""
 
 from __future__ import annotations
 
@@ -24,10 +24,27 @@ async def find_restart_risks(
     volumes = (await engine.get("/volumes"))["Volumes"] or ()
     in_memory = {one["Name"] for one in volumes if (one["Options"] or {}).get("type") in {"tmpfs", "ramfs"}}
     warnings = list(_describe_risks(containers, members, plans, in_memory))
+    warnings += _describe_lasting_limits({name: containers[name] for name in members}, plans)
     if _may_restart(plans) and (await locate_engine(engine)).direct:
         bound = {one["Name"]: backing_directory(one["Options"] or {}) for one in volumes}
         warnings += check_bind_mounts(_with_sidecars(containers, members), bound)
     return warnings
+
+
+def _describe_lasting_limits(members: Mapping[str, Container], plans: Collection[Plan]) -> Iterator[str]:
+    def unset(*settings: str) -> str:
+        return ", ".join(name for name, one in members.items() if not any(map(one.facts["HostConfig"].get, settings)))
+
+    if any(uses_action(plan, "limit-cpu") for plan in plans) and (names := unset("NanoCpus", "CpuQuota")):
+        yield (
+            f"Docker cannot unset a CPU limit, so {names} may keep an unlimited quota (-1) until recreated; it overrides a "
+            "later `docker update --cpus` at the next restart. To prevent that, give the service `cpus`"
+        )
+    if any(uses_action(plan, "limit-memory") for plan in plans) and (names := unset("Memory")):
+        yield (
+            f"Docker cannot unset a memory limit, so {names} may keep a limit of 1 EiB until recreated. To prevent that, give "
+            "the service a `mem_limit`"
+        )
 
 
 def _may_exit(plans: Collection[Plan]) -> bool:
