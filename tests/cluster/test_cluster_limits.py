@@ -26,8 +26,8 @@ nightly = pytest.mark.nightly
 LONG = Duration.parse("5m")
 
 
-def fetch(namespace, path):
-    with contextlib.suppress(OSError), namespace.cluster.connect(namespace.addresses("echo-0")[0], 8000) as connection:
+def fetch(namespace, path, pod="echo-0"):
+    with contextlib.suppress(OSError), namespace.cluster.connect(namespace.addresses(pod)[0], 8000) as connection:
         connection.sendall(f"GET {path} HTTP/1.1\r\n\r\n".encode())
         connection.recv(1)
 
@@ -188,3 +188,19 @@ def test_a_member_that_only_its_new_pod_repairs_gives_no_pass(namespace, otherwi
     system.wait_for_event("effect.observed")
     fetch(namespace, "/keep/50000000")
     assert (run.wait(), "may have repaired it" in system.output) == (2, True), system.output
+
+
+@nightly
+@pytest.mark.parametrize(("drain_s", "limit"), [(15, "1s"), (0, "6s")], ids=["no false pass", "no false fail"])
+def test_a_member_that_recovers_just_before_its_replacement_gives_no_verdict(namespace, drain_s, limit):
+    """The member serves about three seconds after the revert. With a long drain, its replacement causes no second outage."""
+    member = container(volumeMounts=[], workingDir="/data", env=[{"name": "START_DELAY", "value": "8"}])
+    member["readinessProbe"] = {"httpGet": {"port": 8000}, "periodSeconds": 1}
+    member["lifecycle"] = {"preStop": {"sleep": {"seconds": drain_s}}}
+    system = EchoSystem(namespace, workload(member, kind="Deployment", replicas=1, volumes=[]))
+    system.describe(step("memory-pressure", "6s", left="8mb"), scenario={"objectives": [{"recover": "up", "within": limit}]})
+    pod = namespace.get("pods")["items"][0]["metadata"]["name"]
+    run = system.start("run", "--out", "out")
+    system.wait_for_event("effect.observed")
+    fetch(namespace, "/keep/50000000", pod)
+    assert (run.wait(), "replaced it" in system.output) == (2, True), system.output

@@ -55,3 +55,14 @@ def test_a_new_pod_starts_with_an_init_container_that_has_crashed() -> None:
     starts.record_stopping("m", pod("old", WAITING, WAITING))
     seen.raw["status"]["initContainerStatuses"][0]["lastState"] = container_state("terminated", 0)
     assert starts.check_started("m", seen)
+
+
+@pytest.mark.parametrize(("old", "earliest"), [(container_state("running", 2), None), (WAITING, 19 * S)])
+def test_a_replacement_does_not_restart_the_timer_of_a_running_member(old, earliest) -> None:
+    """Otherwise a slow recovery in the old pod would be measured as zero."""
+    clock = ManualClock(wall_ns=WALL)
+    starts = PodStartTimes(clock)
+    starts.record_replacing("m", pod("old", {}, old))
+    clock.advance_to(20 * S)
+    assert starts.check_started("m", pod("new", {}, container_state("running", 19)))
+    assert starts.earliest.get("m") == earliest

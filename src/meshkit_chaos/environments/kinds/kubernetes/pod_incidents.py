@@ -35,15 +35,15 @@ class PodIncidents:
         at = SystemClock().monotonic_ns() if outside else UNSET
         self._notes.setdefault((where, message), ProblemNoted(where=where, message=message, outside_at=at))
 
-    def note_replacement(self, pod: MemberPod, reason: str, *, at: int, broken: bool) -> None:
-        """Report that a revert deleted a pod. The system is not to blame if the pod was serving, or if it lost data.
+    def note_replacement(self, pod: MemberPod, reason: str, *, at: int, running: bool, broken: bool) -> None:
+        """Report that a revert deleted a pod. The system is not to blame if a member was running, or if it lost data.
 
         ``broken`` means that the container was running, but did not become ready.
         """
         emptied = f" and emptied its volumes {', '.join(pod.temporary_volumes)}" if pod.temporary_volumes else ""
         where, message = f"pod {pod.name}", f"meshkit-chaos replaced it{emptied}, because {reason}"
         event = ProblemNoted(
-            where=where, message=message, replaced_at=at if emptied or pod.ready else UNSET, erased=bool(emptied)
+            where=where, message=message, replaced_at=at if emptied or running else UNSET, erased=bool(emptied)
         )
         self._notes.setdefault((where, message), event)
         if broken or (not pod.ready and self.restart_failed(pod)):

@@ -35,6 +35,15 @@ class PodStartTimes:
         self._earlier_containers[member] = _container_ids(pod) if pod is not None else set()
         self._stopping_since[member] = self._clock.monotonic_ns()
 
+    def record_replacing(self, member: str, pod: MemberPod) -> None:
+        """Record that a revert is about to delete a member's pod.
+
+        A running member has already begun to recover, so the new pod's start is no lower bound for the start of its recovery.
+        """
+        self.record_stopping(member, pod)
+        if pod.running:
+            del self._stopping_since[member]
+
     def expect_start(self, member: str, pod: MemberPod | None = None) -> None:
         """Clear a member's previous start time, because the member is about to be started."""
         self.earliest.pop(member, None)

@@ -85,13 +85,14 @@ class ActionContext:
 
     async def replace_pod(self, pod: MemberPod, reason: str) -> None:
         """Delete a pod so that its workload creates a new one, and wait until it is gone. The report gives the ``reason``."""
-        began = SystemClock().monotonic_ns()
         broken = await self._fails_to_start(pod)
-        for member in (member for member, one in self.pods.last.items() if one.uid == pod.uid):
-            self.starts.record_stopping(member, pod)
+        members = {name: one for name, one in (await self.pods.fetch_pods()).items() if one.uid == pod.uid}
+        for member, one in members.items():
+            self.starts.record_replacing(member, one)
         self.incidents.expect_deletion(pod)
+        began, running = SystemClock().monotonic_ns(), pod.running or any(one.running for one in members.values())
         await self.api.delete(pod.path, uid=pod.uid)
-        self.incidents.note_replacement(pod, reason, at=began, broken=broken)
+        self.incidents.note_replacement(pod, reason, at=began, running=running, broken=broken)
         emptied = f" and emptying its volumes {', '.join(pod.temporary_volumes)}" if pod.temporary_volumes else ""
         logger.warning(f"replacing pod {pod.name}{emptied}, because {reason}")  # `recover` writes no report
         async with fail_after(self.stop_within, f"pod {pod.name} was not deleted"):
