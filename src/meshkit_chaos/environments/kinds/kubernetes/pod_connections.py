@@ -111,7 +111,9 @@ class PodConnector(HostLocation):
             if self.uses_tunnel(response.url.host) or self._uses_client_pod(response.url.host):
                 allow_for_late_close(response)
 
-        client = member_client(tls, folder, connect=self.connect, limits=DIRECT_LIMITS if self.direct else RELAYED_LIMITS)
+        client = member_client(
+            tls, folder, connect=self.connect, limits=DIRECT_LIMITS if self._mesh.reach == "direct" else RELAYED_LIMITS
+        )
         client.event_hooks["response"].append(on_response)
         return client
 
