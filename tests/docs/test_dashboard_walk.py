@@ -30,7 +30,7 @@ from meshkit_chaos.history.data_model import PastInvocation
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.notify.outbox import Outbox
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.nightly, pytest.mark.timeout(1200)]
 DASHBOARD_GUIDE = Page(DOCS / "dashboard.md")
 
 

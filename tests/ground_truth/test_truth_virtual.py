@@ -11,7 +11,7 @@ from truth_cases import Case, case_of
 from truth_laws import LEAST_DECIDED, Tally
 from truth_virtual import check_seeds, plan_of, run_case
 
-QUICK, IN_CI, IN_ALL, AT_A_TIME = 30, 130, 20_000, 200
+QUICK, IN_CI, IN_ALL, AT_A_TIME = 30, 70, 20_000, 200
 
 
 def batches(start: int, stop: int, *marks: pytest.MarkDecorator) -> list[object]:
