@@ -66,3 +66,30 @@ def test_an_oom_kill_with_a_quick_restart_shows_that_the_limit_was_reached(corne
         run_checked("docker", "exec", "--detach", "staging-a-1", "busybox", "touch", "/etc/grow")
         assert run.ended(within=180) == 0, run.said()
         assert engine.inspect("staging-a-1")["RestartCount"] == 1
+
+
+@pytest.mark.nightly
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(
+    ("resync", "code"),
+    [("mv kept synced", 1), ("sleep 1; mv kept synced", 1), ("touch synced", 0), ("mv kept synced; sleep 4; touch kept", 0)],
+    ids=["lost", "lost later", "kept", "restored in time"],
+)
+def test_verified_indicators_must_be_good_together(corner, resync: str, code: int) -> None:
+    """The resynchronisation after a restart makes one indicator good, and the other, which is sampled less often, bad."""
+    member = shell_service(f"cd /etc; if rm synced; then sleep 9; {resync}; else touch kept synced; fi")
+    write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {member}}}")
+    probes = "".join(
+        f"  {name}: {{probe: {{http: {{url: 'http://${{member.host}}:8080/{name}'}}, every: {every}, timeout: 1s}}}}\n"
+        for name, every in (("kept", "2s"), ("synced", "200ms"))
+    )
+    write_scenario(
+        corner.folder,
+        "{fault: kill, target: {names: [a]}, hold: 3s}",
+        "{recover: answers, within: 4s, settle: 1s}",
+        more=probes,
+    )
+    file = corner.folder / "chaos-scenarios.yaml"
+    file.write_text(file.read_text().replace("{within: 20s}", "{within: 20s, verify: [kept, synced]}"))
+    run = corner.run("trial")
+    assert (run.ended(within=180), "kept had not recovered" in run.said()) == (code, bool(code)), run.said()

@@ -6,7 +6,7 @@ The results go to the state machine, and the journal records for each indicator 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from meshkit_chaos.clock import Clock
@@ -51,6 +51,24 @@ class SteadyStateMonitor:
         now, live = self.clock.monotonic_ns(), self.live_indicators()
         waits = {name: Duration(max(0, min(ns, until - now))) for name, ns in limits.items() if live.last(name).state != "good"}
         await asyncio.gather(*(live.wait_until_good(name, after=now, within=within) for name, within in waits.items()))
+
+    async def wait_until_good_together(self, names: Sequence[str], *, until: int) -> None:
+        """Wait until each indicator has a good sample from after all of them recovered, but not beyond ``until``.
+
+        One indicator's recovery can break another, as when a replica resynchronises from an empty primary.
+        """
+        live = self.live_indicators()
+
+        def are_good() -> bool:
+            return all(live.last(name).state == "good" for name in names)
+
+        while True:
+            now, were_good = self.clock.monotonic_ns(), are_good()
+            await asyncio.gather(
+                *(live.wait_until_good(name, after=now, within=Duration(max(0, until - now))) for name in names)
+            )
+            if len(names) <= 1 or (were_good and are_good()) or self.clock.monotonic_ns() >= until:
+                return
 
     async def await_steady_state(self, command: do.AwaitSteadyState) -> None:
         """Wait for the steady state to return, and notify the state machine whether it did in time."""

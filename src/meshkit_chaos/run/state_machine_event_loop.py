@@ -442,12 +442,8 @@ class Engine:
 
     async def _await_verified_indicators(self, until: int) -> None:
         """Wait until the indicators in ``rollback.verify`` are good, or until the monotonic time ``until``."""
-        now = self._clock.monotonic_ns()
-        left = Duration(max(0, until - now))
         if self._collector.started:
-            live = self._collector.live_indicators
-            names = self._plan.scenario.rollback.verify
-            await asyncio.gather(*(live.wait_until_good(name, after=now, within=left) for name in names))
+            await self._steady_state.wait_until_good_together(self._plan.scenario.rollback.verify, until=until)
 
     async def _stop_measuring(self) -> None:
         """Stop the workloads and the sampling. Invariants are still sampled during the workloads' final read."""
