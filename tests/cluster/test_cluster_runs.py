@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 
 import pytest
 from echo_system import URL, EchoSystem, container, service, step, workload
@@ -200,3 +201,19 @@ def test_a_crash_loop_after_the_run_is_dirty(namespace):
     namespace.kubectl("delete", "pod", "echo-0", "--grace-period=1")
     namespace.wait_ready("statefulset/echo")
     assert system.run("recover", "echo.yaml", "--wait=3m") == 0, system.output
+
+
+@pytest.mark.nightly
+def test_recover_explains_how_to_forget_a_dirty_system_that_was_deleted(namespace):
+    """The member cannot restart because of its own lock, and its user then deletes the namespace."""
+    member = container(command=["sh", "-c", 'mkdir /data/lock && exec "$@"', "-", *container()["command"]])
+    system = EchoSystem(namespace, workload(member, replicas=1)).describe(step("kill"), scenario={"rollback": {"within": "5s"}})
+    admin = {"KUBECONFIG": str(namespace.kubeconfig)}
+    assert system.run("run", **admin) == 3, system.output
+    namespace.cluster.kubectl("delete", "namespace", namespace.name)
+    assert system.run("recover", "echo", "--accept", "--wait=2m", **admin) == 3, system.output
+    named = re.search(r"remove (/[^\s,]+)", system.output)
+    assert named, system.output
+    assert named[1].startswith(str(system.folder))
+    shutil.rmtree(named[1])
+    assert system.run("recover", **admin) == 0, system.output

@@ -77,7 +77,7 @@ def test_an_oom_kill_with_a_quick_restart_shows_that_the_limit_was_reached(corne
 )
 def test_verified_indicators_must_be_good_together(corner, resync: str, code: int) -> None:
     """The resynchronisation after a restart makes one indicator good, and the other, which is sampled less often, bad."""
-    member = shell_service(f"cd /etc; if rm synced; then sleep 9; {resync}; else touch kept synced; fi")
+    member = shell_service(f"cd /etc; if rm synced; then sleep 17; {resync}; else touch kept synced; fi")
     write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {member}}}")
     probes = "".join(
         f"  {name}: {{probe: {{http: {{url: 'http://${{member.host}}:8080/{name}'}}, every: {every}, timeout: 1s}}}}\n"
@@ -92,4 +92,4 @@ def test_verified_indicators_must_be_good_together(corner, resync: str, code: in
     file = corner.folder / "chaos-scenarios.yaml"
     file.write_text(file.read_text().replace("{within: 20s}", "{within: 20s, verify: [kept, synced]}"))
     run = corner.run("trial")
-    assert (run.ended(within=180), "kept had not recovered" in run.said()) == (code, bool(code)), run.said()
+    assert (run.ended(within=180), "kept had not recovered" in run.printed()) == (code, bool(code)), run.said()

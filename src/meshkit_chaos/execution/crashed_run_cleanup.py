@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
@@ -218,9 +219,11 @@ def _recover_run(
         message = f"{_RUN_IN_PROGRESS}, or its lease has not expired yet; add `--wait 2m` to wait for that"
         return RecoveredRun(run=run, left=("the run is still in progress",), message=message)
     except ChaosError as error:
-        return RecoveredRun(
-            run=run, left=(error.message,), message="; ".join(filter(None, (f"cannot recover: {error.message}", error.hint)))
-        )
+        parts = [f"cannot recover: {error.message}", error.hint]
+        with contextlib.suppress(ChaosError):  # the journal may be unreadable
+            if options.accept and (folder := environment or _find_state_directory(run)):
+                parts.append(f"if the system was removed, remove {folder}, which also ends the watchdog's retries")
+        return RecoveredRun(run=run, left=(error.message,), message="; ".join(filter(None, parts)))
     if outcome.left:
         hint = (
             "; if the new build was deployed on purpose, add --accept"
