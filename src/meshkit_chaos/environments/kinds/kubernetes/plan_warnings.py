@@ -109,6 +109,8 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
                 f"the liveness probe of {container} can fail after {patience}s, which is within the hold of {step.fault}, so "
                 "the kubelet may restart the member; if you expect that, add `may_exit: [target]` to the step"
             )
+            if "pause" in actions and ("exec" in probe or dig(pod.raw, "spec.shareProcessNamespace")):
+                yield f"pause can block the restart of {container} by its liveness probe, so a real hang may end differently"
     if resource := LIMITED_RESOURCE.get(step.fault):
         yield from _warn_about_limit(step, pod, resource)
     volumes = ", ".join(pod.temporary_volumes)
