@@ -75,7 +75,7 @@ def add_scenario_file(draft: Draft, *, system: str, check: str, path: str, recov
         objectives.append(f"{{recover: all-ready, within: {ready_s}s, disturbance: optional}}")
     if len(container_names(draft.layout.members)) > 1:
         text += "".join(_OTHERS_INDICATOR.format(state=state) for state in limits)
-        promise = f"the others stay up, and {promise}"
+        promise = f"the others stay up until it returns, and {promise}"
         objectives += (f"{{stay: others-{state}, during: hold, tolerate: 5s}}" for state in limits)
     # The kernel accepts connections for a frozen process, so only a request can observe a pause.
     faults = {"kill": "killed", "pause": "frozen"} if path else {"kill": "killed"}
