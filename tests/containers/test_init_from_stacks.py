@@ -110,3 +110,18 @@ def test_a_starter_scenario_measures_the_health_check(corner: Sandbox, check: st
     assert run.ended(within=200) == code, run.said() + run.printed()
     (verdict,) = (json.loads(one.read_text()) for one in file.parent.glob("out/runs/*/*/verdict.json"))
     assert [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"] == ["recover-all-ready"] * code
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(("delay_s", "outage_s", "code"), [(0, 9, 1), (8, 9, 1), (0, 1, 0)])
+def test_a_starter_scenario_covers_the_return_of_its_target(corner: Sandbox, delay_s: int, outage_s: int, code: int) -> None:
+    """A member that rejoins makes all members unhealthy for a while."""
+    script = f"mkdir /started || (sleep {delay_s}; mkdir /shared/resync; sleep {outage_s}; rm -r /shared/resync)"
+    check = "healthcheck: {test: [CMD, busybox, test, '!', -e, /shared/resync], interval: 1s, retries: 1}"
+    web = shell_service(script, "expose: [8080]", "scale: 2", "volumes: ['shared:/shared']", check)
+    (corner.folder / "compose.yaml").write_text(f"services: {{web: {web}}}\nvolumes: {{shared: }}")
+    assert corner.command("init", "chaos", "--from=compose.yaml")[0] == 0
+    run = corner.start("run", "--tag=smoke", "--out=out", cwd=corner.folder / "chaos")
+    assert run.ended(within=200) == code, run.said() + run.printed()
+    (verdict,) = (json.loads(one.read_text()) for one in corner.folder.glob("chaos/out/runs/*/*/verdict.json"))
+    assert [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"] == ["always-others-ready"] * code

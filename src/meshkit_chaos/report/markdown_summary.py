@@ -10,7 +10,12 @@ from collections.abc import Iterable
 from typing import Final
 
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict, Repetition, Verdict
-from meshkit_chaos.report.scenario_row_key_facts import explain_scenario_verdict, find_key_measurement, list_noted_problems
+from meshkit_chaos.report.scenario_row_key_facts import (
+    explain_scenario_verdict,
+    find_key_measurement,
+    find_scenario_hint,
+    list_noted_problems,
+)
 from meshkit_chaos.report.shared_labels_and_formats import (
     OUTCOME_LABELS,
     SIMULATED_NOTE,
@@ -63,7 +68,7 @@ def render_summary(
     sections += (
         f"Note on {markdown_code(truncate(one_line(repetition.scenario), 80))}: {_escape_cell(problem, _MAX_SENTENCE_LENGTH)}"
         for repetition in ordered
-        for problem in list_noted_problems(_runs_of(invocation, repetition))
+        for problem in _list_notes(repetition, _runs_of(invocation, repetition))
     )
     remaining = budget - len(head) - len(_TABLE_HEAD) - _NOTE_RESERVE
     table = _take_fitting(rows, budget=remaining, gap=1)
@@ -72,6 +77,12 @@ def render_summary(
     note = _omission_note(rows=len(rows) - len(table), sections=len(sections) - len(body))
     parts = [head, "\n".join((_TABLE_HEAD, *table)) if table else "", *body, note]
     return "\n\n".join(part for part in parts if part) + "\n"
+
+
+def _list_notes(repetition: Repetition, runs: tuple[Verdict, ...]) -> list[str]:
+    """Return a scenario's noted problems, and the hint of a pass, which has no section of its own."""
+    hint = find_scenario_hint(repetition, runs) if repetition.verdict == "pass" else ""
+    return [note for note in (hint, *list_noted_problems(runs)) if note]
 
 
 def _runs_of(invocation: InvocationVerdict, repetition: Repetition) -> tuple[Verdict, ...]:

@@ -45,7 +45,6 @@ _SCENARIO: Final = """
 {tags}\
     steps:
       - {{fault: {fault}, target: {{names: {names}, count: 1}}, hold: 10s}}
-    objectives:
 """
 
 
@@ -73,16 +72,21 @@ def add_scenario_file(draft: Draft, *, system: str, check: str, path: str, recov
     objectives = [f"{{recover: all-up, within: {recover_s}s}}"]
     if ready_s:  # a short pause may end before the platform notices it
         objectives.append(f"{{recover: all-ready, within: {ready_s}s, disturbance: optional}}")
+    requirements = _format_list("objectives", objectives)
     if len(container_names(draft.layout.members)) > 1:
         text += "".join(_OTHERS_INDICATOR.format(state=state) for state in limits)
-        promise = f"the others stay up until it returns, and {promise}"
-        objectives += (f"{{stay: others-{state}, during: hold, tolerate: 5s}}" for state in limits)
+        promise = f"all members but one stay up, and {promise}"
+        requirements += _format_list("invariants", [f"{{always: others-{state}, tolerate: 5s}}" for state in limits])
     # The kernel accepts connections for a frozen process, so only a request can observe a pause.
     faults = {"kill": "killed", "pause": "frozen"} if path else {"kill": "killed"}
-    draft.files[SCENARIOS] = f"{text}\nscenarios:{_format_scenarios(draft, faults, promise, objectives)}"
+    draft.files[SCENARIOS] = f"{text}\nscenarios:{_format_scenarios(draft, faults, promise, requirements)}"
 
 
-def _format_scenarios(draft: Draft, faults: dict[str, str], promise: str, objectives: list[str]) -> str:
+def _format_list(key: str, items: list[str]) -> str:
+    return f"    {key}:\n" + "".join(f"      - {item}\n" for item in items)
+
+
+def _format_scenarios(draft: Draft, faults: dict[str, str], promise: str, requirements: str) -> str:
     """Return one scenario for each fault and each group of members whose names differ only in a number."""
     groups: dict[str, list[str]] = {}
     for member in draft.layout.members:
@@ -94,5 +98,5 @@ def _format_scenarios(draft: Draft, faults: dict[str, str], promise: str, object
             text += _SCENARIO.format(
                 group=group, outcome=outcome, promise=promise, tags=tags, fault=fault, names=format_flow(names)
             )
-            text += "".join(f"      - {objective}\n" for objective in objectives)
+            text += requirements
     return text
