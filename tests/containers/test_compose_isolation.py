@@ -230,8 +230,10 @@ def test_the_project_name_variable_keeps_its_usual_value(corner: Sandbox, key: s
 
 @pytest.mark.nightly
 @pytest.mark.usefixtures("engine")
-def test_a_missing_read_only_source_is_not_created_on_the_host(corner: Sandbox) -> None:
+@pytest.mark.parametrize("existing", ["", "files/out", "files/out/other", "files/out/new"])
+def test_a_missing_read_only_source_is_not_created_on_the_host(corner: Sandbox, existing: str) -> None:
     """The mount still shows what is written below it through another mount."""
+    (corner.folder / existing).mkdir(parents=True, exist_ok=True)
     mounts = "volumes: ['./files/certs:/certs:ro', './files/out:/seen:ro', './files/out/new:/new']"
     member = shell_service("touch /new/x && ls /certs /seen/new/x || exit 1", mounts)
     assert_passes_without_new_paths(corner, f"services: {{a: {member}}}")

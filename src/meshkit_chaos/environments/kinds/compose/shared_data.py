@@ -95,6 +95,7 @@ def find_shared_places(model: ComposeModel, *, shared: Collection[str], volume_p
                 writers.setdefault(source, []).append(name)
             elif source:
                 readers.setdefault(source, []).append(name)
+    writers = {source: names for source, names in readers.items() if _needs_mount_point(source, writers, shared)} | writers
     places: list[SharedPlace] = []
     for source, services in sorted(writers.items()):
         if any(contains(one, source) for one in shared):
@@ -110,6 +111,13 @@ def find_shared_places(model: ComposeModel, *, shared: Collection[str], volume_p
             reason = f"it is read-only, but the socket or pipe {Path(found).name} still takes requests"
             places.append(SharedPlace(source=source, services=tuple(dict.fromkeys(services)), why_not_copied=reason))
     return [*places, *_find_other_storage(model)]
+
+
+def _needs_mount_point(directory: str, written: Collection[str], shared: Collection[str]) -> bool:
+    """Return whether a read-only directory must be copied too, so that a new path inside it can appear without host changes."""
+    private = (path for path in written if not any(contains(one, path) for one in shared))
+    has_new_path = any(contains(directory, path) and not os.path.lexists(path) for path in private)
+    return has_new_path and not _why_not_copyable(directory) and not _find_socket(directory, skip=())
 
 
 def find_missing_sources(model: ComposeModel, places: Sequence[SharedPlace]) -> list[SharedPlace]:
