@@ -236,19 +236,3 @@ def test_plan_names_a_full_quota_and_a_native_sidecar(namespace):
     eventually(lambda: system.run("plan") == 2 and "quota: full" in system.output, what="plan names the quota")
     system.describe(step("pause"), members={"statefulset": "echo", "count": 1, "container": "side"})
     assert (system.run("plan"), "initContainers" in system.output) == (2, True), system.output
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize(
-    ("probe", "shared", "warns"),
-    [
-        ({"exec": {"command": ["true"]}}, False, True),
-        ({"httpGet": {"port": 8000}}, True, True),
-        ({"httpGet": {"port": 8000}}, False, False),
-    ],
-)
-def test_plan_warns_if_a_pause_can_block_a_liveness_restart(namespace, probe, shared, warns):
-    """The helper traces every process in the container, including that of a probe."""
-    system = EchoSystem(namespace, workload(container(livenessProbe=probe), replicas=1, shareProcessNamespace=shared))
-    assert system.describe(step("pause", "40s")).run("plan") == 0, system.output
-    assert ("can block the restart" in system.output) == warns

@@ -98,3 +98,15 @@ def test_partition_counts_as_the_stricter_link_fault(kind: str, parameters: dict
     cut.observe(states, now=0, others=[it])
     it.observe(states, now=0, others=[cut])
     assert (not it.members["m"].missing) == proved
+
+
+@pytest.mark.parametrize("may_exit", [(), ("m",), ("n",)])
+@pytest.mark.parametrize(
+    ("up", "identity", "exited"), [(False, "", True), (True, "second", True), (True, "first", False), (True, "", False)]
+)
+def test_only_an_allowed_exit_may_end_a_pause(may_exit: tuple[str, ...], up: bool, identity: str, exited: bool) -> None:
+    """A member that was merely resumed has escaped the fault."""
+    proof = InjectionProof(CATALOGUE["pause"], make_proof("pause").aim, {"m": UP}, may_exit=may_exit)
+    proof.observe({"m": MemberState(up=True, paused=True, identity="first")}, now=0)
+    proof.observe({"m": MemberState(up=up, paused=False, identity=identity)}, now=SECOND)
+    assert proof.members["m"].lost != (exited and "m" in may_exit)

@@ -2,7 +2,8 @@
 
 These rules apply to every fault in every kind of environment:
 
-* The fault's ``effect`` must be observed on the member, and must last until the revert.
+* The fault's ``effect`` must be observed on the member, and must last until the revert. Only a pause may end
+  earlier, with the exit of a member that the scenario allows to exit.
 * Its ``toll``, or impact (the member reached the limit, read the clock or lost a packet), must be observed once. It then stays
   proved, even if a ramp, a restart or another fault resets the counters that showed it.
 * While another fault hides the effect, an observation is evidence neither for nor against it.
@@ -59,7 +60,7 @@ class InjectionProof:
     ``tolls`` is False if the environment cannot count the packets that a network fault affects.
     """
 
-    def __init__(self, fault: Fault, aim: Aim, before: States, *, tolls: bool = True) -> None:
+    def __init__(self, fault: Fault, aim: Aim, before: States, *, tolls: bool = True, may_exit: Collection[str] = ()) -> None:
         """Start collecting evidence that one injection of a fault took effect.
 
         ``aim`` holds its targets and parameters, and ``before`` the members' states before it. ``tolls`` is False if the
@@ -68,7 +69,7 @@ class InjectionProof:
         self.fault, self.aim = fault, aim
         self.toll = fault.toll if tolls or "shape" not in fault.pulls else None
         self.members = {member: MemberProof(no_toll=_NOT_OBSERVED if self.toll else "") for member in aim.targets}
-        self._before = dict(before)
+        self._before, self._may_exit = dict(before), may_exit
 
     def adjust(self, aim: Aim) -> None:
         """Switch to the new fault parameters in ``aim``, when a ramp changes them during the fault.
@@ -105,6 +106,10 @@ class InjectionProof:
         no_effect = self.fault.effect(self.aim, member, self._before, states) or ""
         if self.fault.by_identity and not state.up and any(other.fault.may_end for other in overlapping):
             no_effect = ""  # the old process is gone, and the other fault keeps the new one from starting
+        if "pause" in self.fault.pulls and proof.confirmed and no_effect and self._has_exited(member, states):
+            no_effect = (
+                "" if member in self._may_exit else "it exited; if you expect that, add `may_exit: [target]` to the step"
+            )
         reading = state.conditions.get(self.aim.node)
         unobservable = reading is not None and Figure.UNOBSERVABLE in reading.measured
         hiding = next((other for other in overlapping if self._hidden_by(other.fault)), None) if no_effect else None
@@ -115,6 +120,9 @@ class InjectionProof:
             proof.confirmed, proof.no_effect = proof.confirmed or not no_effect, no_effect
         elif not proof.confirmed:
             proof.no_effect = no_effect if hiding is None else f"{no_effect}, while {hiding.name} was active on it"
+
+    def _has_exited(self, member: str, states: States) -> bool:
+        return not states[member].up or states[member].identity not in {"", self._before[member].identity}
 
     def _hidden_by(self, other: Fault) -> bool:
         """Return whether another fault on the same member can hide this fault's effect."""

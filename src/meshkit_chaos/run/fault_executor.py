@@ -382,7 +382,11 @@ class FaultExecutor:
             may_exit=tuple(sorted(member for member in may_exit if member in before and before[member].up)),
         )
         proof = self._active.proofs[node.id] = InjectionProof(
-            fault, aim, before, tolls=kind_of(self._plan.environment).can_count_packets(self._plan.environment)
+            fault,
+            aim,
+            before,
+            tolls=kind_of(self._plan.environment).can_count_packets(self._plan.environment),
+            may_exit=intent.may_exit,
         )
         injection = self._injections[node.id] = _Injection(proof=proof, intent=intent, before=before)
         self._unconfirmed.add(node.id)

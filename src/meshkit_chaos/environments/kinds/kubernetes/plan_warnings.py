@@ -105,12 +105,11 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         period, timeout = probe.get("periodSeconds", 10), probe.get("timeoutSeconds", 1)
         patience = (probe.get("failureThreshold", 3) - 1) * max(period, timeout) + timeout
         if step.hold is None or step.hold.seconds >= patience:
+            advice = "" if step.may_exit else "; if you expect that, add `may_exit: [target]` to the step"
             yield (
                 f"the liveness probe of {container} can fail after {patience}s, which is within the hold of {step.fault}, so "
-                "the kubelet may restart the member; if you expect that, add `may_exit: [target]` to the step"
+                f"the kubelet may restart the member{advice}"
             )
-            if "pause" in actions and ("exec" in probe or dig(pod.raw, "spec.shareProcessNamespace")):
-                yield f"pause can block the restart of {container} by its liveness probe, so a real hang may end differently"
     if resource := LIMITED_RESOURCE.get(step.fault):
         yield from _warn_about_limit(step, pod, resource)
     volumes = ", ".join(pod.temporary_volumes)

@@ -47,10 +47,10 @@ class PodIncidents:
         )
         self._notes.setdefault((where, message), event)
         if broken or (not pod.ready and self.restart_failed(pod)):
-            self.note_untested_restart(pod, "it had not recovered from its exit, and the replacement may have repaired it")
+            self.rule_out_pass(pod, "it had not recovered from its exit, and the replacement may have repaired it")
 
-    def note_untested_restart(self, pod: MemberPod, message: str) -> None:
-        """Rule out a pass. A new pod runs its init containers and loses the stale state that can break a restart."""
+    def rule_out_pass(self, pod: MemberPod, message: str) -> None:
+        """Report that the run tested less than planned. For example, a new pod loses stale state that can break a restart."""
         where, now = f"pod {pod.name}", SystemClock().monotonic_ns()
         self._notes.setdefault((where, message), ProblemNoted(where=where, message=message, outside_at=now, replaced_at=now))
 
@@ -60,6 +60,13 @@ class PodIncidents:
         self._notes.setdefault(
             (where, message), ProblemNoted(where=where, message=message, replaced_at=SystemClock().monotonic_ns())
         )
+
+    def note_frozen_probes(self, pod: MemberPod) -> None:
+        """Report the risk of a helper that cannot distinguish a member's processes from those of its probes."""
+        if any("exec" in pod.spec.get(probe, ()) for probe in ("livenessProbe", "readinessProbe")):
+            self.note(
+                f"pod {pod.name}", "the pause may have frozen a running exec probe too, which delays the kubelet's reaction"
+            )
 
     def restart_failed(self, pod: MemberPod) -> bool:
         """Return whether a restarted container's last exit was its own, as opposed to a kill by a fault or by its limit."""

@@ -139,7 +139,7 @@ class PodStopper:
         if not may_back_off:
             return
         if pod.restarts > 1 and is_replaceable(pod) and LINKS_NOTE not in notes and not await starts_soon(scope, pod):
-            scope.incidents.note_untested_restart(
+            scope.incidents.rule_out_pass(
                 pod, "its restart was not tested, because a new pod starts afresh; give it a memory request, or run again"
             )
             await scope.replace_pod(pod, "the kubelet's back-off delayed its restart")

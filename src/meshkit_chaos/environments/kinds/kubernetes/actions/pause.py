@@ -103,6 +103,7 @@ class PodPauser:
         scope, pod = self._scope, await self._scope.pods.require_pod(member)
         if not pod.running or await self.find_paused_members({member: pod}):
             return
+        scope.incidents.note_frozen_probes(pod)
         metadata = scope.helper_metadata("pause", member, container=pod.container_id)
         node, seconds = pod.raw["spec"]["nodeName"], math.ceil(max_duration.seconds)
         manifest = build_pause_pod(metadata, image=self._image, node=node, container_id=pod.container_id, seconds=seconds)

@@ -20,9 +20,15 @@ from msgspec import Struct
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS
 from meshkit_chaos.environments.kinds.kubernetes.injector.image_check import lacks_python
-from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher, container_state, explain_not_admitted
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import (
+    HelperLauncher,
+    choose_process_command,
+    container_state,
+    explain_not_admitted,
+)
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     NODE_HELPER,
+    PREVIOUS_PROCESS_COMMAND,
     as_member,
     as_root_with,
     build_node_helper,
@@ -37,6 +43,7 @@ from meshkit_chaos.slo import Duration
 _NOTE_PREFIX: Final = "frozen-"
 _FROZEN: Final = "frozen"
 _UNTRACED_KILL_WITHIN_S: Final = 5
+_EXIT_REPORTED_WITHIN_S: Final = 10
 
 
 class _FreezeRecord(Struct, frozen=True, kw_only=True):
@@ -68,6 +75,11 @@ class PodProcesses:
         """The containers whose helpers have died with them, even if the status of their pods does not show that yet."""
         self._users: dict[str, tuple[int, int]] = {}
         """The user and group of the processes of each image."""
+        self._command: tuple[str, ...] = ()
+        self._paused: set[str] = set()
+        """The containers that this process has frozen, and that a liveness probe may kill."""
+        self._doubted: set[str] = set()
+        """Those that were found no longer frozen. A revert can begin before the reason is known."""
 
     async def prepare(self, member: str, pod: MemberPod, *, freezes: bool) -> _Helper:
         """Return the helper of a running member, and start one if there is none."""
@@ -102,12 +114,13 @@ class PodProcesses:
         image = self._scope.mesh.helper_image
         if lacks_python(image):
             raise EnvironmentProblem(f"the image {image} has no python3")
-        container = build_process_helper(image, pod, as_root_with("SYS_PTRACE"))
+        self._command = self._command or await choose_process_command(self._scope.api, image, pod)
+        container = build_process_helper(image, pod, as_root_with("SYS_PTRACE"), self._command)
         if (session := await self._launcher.reuse(pod, container)) is not None:
             container = next(one for one in pod.raw["spec"]["ephemeralContainers"] if one["name"] == session.address[2])
         else:
             if await explain_not_admitted(self._scope.api, pod, container):
-                container = build_process_helper(image, pod, as_member(pod, self._users.get(pod.image)))
+                container = build_process_helper(image, pod, as_member(pod, self._users.get(pod.image)), self._command)
             session = await self._launcher.add(pod, container)
         ability, *ids = (await session.request("check")).split()
         if ability == "nothing" and ids:
@@ -115,7 +128,7 @@ class PodProcesses:
                 return session, "freeze"  # the check cannot open the files of another user, but ptrace does not need to
             await session.close()
             user = self._users[pod.image] = (int(ids[0]), int(ids[1]))
-            session = await self._launcher.add(pod, build_process_helper(image, pod, as_member(pod, user)))
+            session = await self._launcher.add(pod, build_process_helper(image, pod, as_member(pod, user), self._command))
             ability = (await session.request("check")).split()[0]
         return session, ability
 
@@ -134,6 +147,16 @@ class PodProcesses:
         if pod.running:
             session = (await self.prepare(member, pod, freezes=True)).session
             await self._freeze(member, pod, session, max_duration)
+            if "livenessProbe" in pod.spec:
+                self._paused.add(pod.container_id)
+            if session.address[2] == NODE_HELPER or pod.raw["spec"].get("hostPID"):
+                self._scope.incidents.note_frozen_probes(pod)
+            elif self._command == PREVIOUS_PROCESS_COMMAND:
+                self._scope.incidents.note(
+                    f"pod {pod.name}",
+                    "the cluster admits only an older helper, which can block the kubelet's probes and restarts during a "
+                    "pause: apply `meshkit-chaos env rbac` again",
+                )
 
     async def _freeze(self, member: str, pod: MemberPod, session: HelperSession, max_duration: Duration) -> None:
         record = _FreezeRecord(
@@ -171,8 +194,24 @@ class PodProcesses:
         """Return the members whose helpers see their processes stopped."""
         running = {pod.container_id: pod for pod in pods.values() if pod.running}
         records = [record for record in _read_records(notes) if record.container_id in running]
-        states = await gather_all(self._request(record, running[record.container_id], "state") for record in records)
-        return frozenset(record.member for record, state in zip(records, states, strict=True) if state == _FROZEN)
+        states = await gather_all(self._is_frozen(record, running[record.container_id]) for record in records)
+        return frozenset(record.member for record, is_frozen in zip(records, states, strict=True) if is_frozen)
+
+    async def _is_frozen(self, record: _FreezeRecord, pod: MemberPod) -> bool:
+        """Return whether a container is frozen, or was killed while frozen, which its pod's status shows only later."""
+        if await self._request(record, pod, "state") == _FROZEN:
+            return True
+        if record.container_id not in self._paused:
+            return False
+        self._doubted.add(record.container_id)
+        try:
+            async with asyncio.timeout(_EXIT_REPORTED_WITHIN_S):
+                await self._scope.pods.until(
+                    record.member, lambda now: now is None or not now.running or now.container_id != record.container_id
+                )
+        except TimeoutError:
+            return False
+        return True
 
     async def resume(self, member: str = "") -> None:
         """Resume one member, or all members of every run in the namespace."""
@@ -181,6 +220,10 @@ class PodProcesses:
 
     async def _thaw(self, record: _FreezeRecord) -> None:
         pod = MemberPod(await self._scope.api.find(PODS.path(self._scope.namespace, record.pod)) or {}, record.container)
+        if record.container_id in self._doubted and not await self._is_frozen(record, pod):
+            self._scope.incidents.rule_out_pass(pod, "its pause ended before the revert")
+        self._paused.discard(record.container_id)
+        self._doubted.discard(record.container_id)
         if pod.running and pod.container_id == record.container_id and await self._request(record, pod, "thaw") == _FROZEN:
             raise EnvironmentProblem(f"{record.member} is still frozen")
         await self._scope.lease.renew({_note_key(record): ""})

@@ -17,6 +17,7 @@ import time
 from pathlib import Path
 
 SETOPTIONS, SEIZE, INTERRUPT, EXITKILL = 0x4200, 0x4206, 0x4207, 1 << 20
+WAIT_FOR_THREADS = 0x40000000
 
 
 def ptrace(request: int, thread: Path, data: int = 0) -> bool:
@@ -35,8 +36,17 @@ def status(path: Path, key: str) -> str:
 
 
 def processes() -> list[Path]:
-    found = (path for path in Path("/proc").glob("[0-9]*") if sys.argv[1] in read(path / "cgroup"))
-    return sorted(found, key=lambda path: int(path.name))
+    """Return the container's processes, oldest first, without exec probes and their children, which outlast a real hang."""
+    found = []
+    for path in Path("/proc").glob("[0-9]*"):
+        if sys.argv[1] in read(path / "cgroup") and (stat := read(path / "stat").rpartition(")")[2].split()):
+            found.append((int(stat[19]), int(path.name), int(stat[1])))
+    found.sort()
+    entered = {0}  # a parent outside the process namespace appears as 0
+    for _, pid, parent in found[1:]:
+        if parent in entered:
+            entered.add(pid)
+    return [Path(f"/proc/{pid}") for _, pid, _ in found if pid not in entered]
 
 
 def threads() -> set[Path]:
@@ -69,9 +79,15 @@ class Tracer(threading.Thread):
             self.seized |= {thread for thread in new if ptrace(SEIZE, thread) and ptrace(INTERRUPT, thread)}
             time.sleep(0.005)
         while self.stopped.is_set() and os.times().elapsed < self.until and not self.ending.wait(0.25) and self.frozen():
-            pass
+            self.release_killed()
         for thread in self.seized if self.kills else ():
             ptrace(SETOPTIONS, thread, EXITKILL)
+
+    def release_killed(self) -> None:
+        """Collect the exits of killed threads. Until then, their parent and the kubelet do not see those exits."""
+        for thread in (thread for thread in self.seized if status(thread, "State") == "Z"):
+            with contextlib.suppress(ChildProcessError):
+                os.waitpid(int(thread.name), os.WNOHANG | WAIT_FOR_THREADS)
 
     def end(self) -> None:
         self.ending.set()
