@@ -256,6 +256,34 @@ def test_the_watchdog_leaves_a_repair_alone(corner: Sandbox, engine: PrivateEngi
 
 
 @pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("second_start", "words"),
+    [
+        ("sleep 999", "stop -t0"),
+        ("sleep 999", "kill b"),
+        ("sleep 999", "pause b"),
+        ("exit 1", "stop -t0"),
+        ("exit 1", "stop a"),
+    ],
+)
+def test_the_watchdog_starts_nothing_that_the_owner_stopped(
+    corner: Sandbox, engine: PrivateEngine, second_start: str, words: str
+) -> None:
+    """The target hangs or is in a crash loop after its restart, so its revert has failed and is being retried."""
+    broken = shell_service("true", "restart: always").replace("trap exit", f"mkdir /lock || {second_start}; trap exit")
+    mesh = mesh_of("[a, b]", STAGING)
+    with running_project(corner.folder, mesh, f"services: {{a: {broken}, b: {IDLE}}}") as compose:
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS)
+        assert corner.run("trial").ended(within=300) == 3
+        run_checked(*compose, *words.split())
+        container = "staging-b-1" if words.endswith(" b") else "staging-a-1"
+        stopped = engine.inspect(container)["State"]
+        wait_for(lambda: not corner.alive(), within=400, what="the watchdog gives up")
+        assert engine.inspect(container)["State"] == stopped
+        assert stopped["Status"] in {"exited", "paused"}
+
+
+@pytest.mark.nightly
 def test_a_recovered_run_is_not_rolled_back_again(corner: Sandbox, engine: PrivateEngine) -> None:
     """The watchdog does not change a finished run's journal, which therefore still shows a dirty project."""
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, worker: {IDLE}}}") as compose:

@@ -286,8 +286,12 @@ class RestartsCrashes(Protocol):
 
 
 @runtime_checkable
-class DetectsRedeployment(Protocol):
-    """An environment that its owner may remove and deploy again under the same name."""
+class DetectsOwnerChanges(Protocol):
+    """An environment that its owner may stop, or remove and deploy again under the same name."""
+
+    async def was_stopped_since(self, member: str, since: int) -> bool:
+        """Return whether a member is down, and exited or was created after a monotonic time without a fault's signal."""
+        ...
 
     async def was_redeployed(self, before: Mapping[str, MemberState]) -> bool:
         """Return whether none of the members in ``before`` exists any more, not even stopped."""

@@ -13,14 +13,13 @@ from typing import Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.protocol import (
-    DetectsRedeployment,
     Environment,
     RemembersDoubt,
     StartsWithoutWaiting,
     pull_without_waiting,
 )
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults import Join, Kill, LeverCall, MemberState, Resume, Start, lever_name
+from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops, find_crash_suspects
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
@@ -31,6 +30,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
     restore_sidecars,
     run_undo_calls,
 )
+from meshkit_chaos.run.owner_changes import OwnerChanges
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -47,7 +47,7 @@ class MemberRestorer:
     """Restores the members to their state before a run, after the process that executed the run is gone.
 
     ``description`` is the environment as it is registered now, which may define better actions (levers) than the one in the
-    run's record.
+    run's record. Changes in ``owner_changes`` are kept.
     """
 
     def __init__(
@@ -58,7 +58,9 @@ class MemberRestorer:
         *,
         record_event: EventRecorder,
         clock: Clock,
+        owner_changes: OwnerChanges | None = None,
     ) -> None:
+        self._owner_changes, self._skipped = owner_changes, set[str]()
         self._environment = environment
         self._description = description
         self._record = record
@@ -103,12 +105,21 @@ class MemberRestorer:
         differences = await self.verify()
         return (*differences, *self._problems.values()) if differences else ()
 
-    async def was_redeployed(self) -> bool:
-        """Return whether the owner has replaced or removed every member. A fault that adds members may have done that too."""
-        joins = any(isinstance(call, Join) for window in self._windows for call in window.undo)
-        if joins or self._before is None or not isinstance(self._environment, DetectsRedeployment):
-            return False
-        return await self._environment.was_redeployed(self._before)
+    async def is_left_to_owner(self) -> bool:
+        """Return whether an action was skipped because of a change after the run, and no other fault is active."""
+        changed = await self._find_changed_members() if self._skipped else None
+        return changed is not None and not any(
+            state.layers or state.conditions or (name not in self._skipped and (state.paused or not state.up))
+            for name, state in changed.items()
+        )
+
+    async def _pull(self, call: LeverCall, *, waits: bool) -> None:
+        if self._owner_changes is not None and await self._owner_changes.would_be_undone_by(call, self._environment):
+            self._skipped.add(call.member)
+        elif waits:
+            await self._environment.pull(call)
+        else:
+            await pull_without_waiting(self._environment, call)
 
     def _overlaps_older(self, window: FaultWindow) -> bool:
         """Return whether an older fault that has not been reverted targets one of the same members as this fault."""
@@ -131,8 +142,7 @@ class MemberRestorer:
         within = undo_timeout_ns(self._description)
         deadline = self._clock.monotonic_ns() + within
         self._record_event(ev.RevertIntended(node=node, members=members, calls=calls, deadline=deadline))
-        pull = None if waits else partial(pull_without_waiting, self._environment)
-        problem = await run_undo_calls(self._environment, calls, within, pull=pull)
+        problem = await run_undo_calls(self._environment, calls, within, pull=partial(self._pull, waits=waits))
         self._problems.pop(node, None)
         if problem:
             self._problems[node] = problem
@@ -200,6 +210,8 @@ class MemberRestorer:
         if after is not None:
             differences = differences if self._before is not None else describe_not_running(after)
             self._record_event(ev.FingerprintTaken(when="after", members=after))
+            if self._owner_changes is not None:
+                self._owner_changes.note_verification(after, at=self._clock.monotonic_ns())
         differences = differences or await describe_crash_loops(self._environment, find_crash_suspects(self._record))
         self._record_event(ev.EnvironmentVerified(clean=not differences, differences=differences))
         return differences

@@ -30,6 +30,7 @@ from meshkit_chaos.environments.state_directory import (
 )
 from meshkit_chaos.errors import CannotRun, JournalDamaged, JournalUnwritable
 from meshkit_chaos.run.member_state_restoration import UNDO_TIMEOUT_NS, MemberRestorer
+from meshkit_chaos.run.owner_changes import OwnerChanges
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal, read_journal
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, outstanding_faults
@@ -42,14 +43,14 @@ class RecoveryResult:
 
     ``acted``: whether there was anything to do. ``left``: the remaining problems, empty if everything is restored.
     ``unwritten``: the part of ``left`` that only concerns writing the journal. ``accepted``: changes were kept on purpose.
-    ``redeployed``: nothing was reverted, because the members of the run are gone.
+    ``left_to_owner``: further reverts cannot help, because members were stopped or replaced after the run.
     """
 
     acted: bool
     left: tuple[str, ...] = ()
     unwritten: tuple[str, ...] = ()
     accepted: bool = False
-    redeployed: bool = False
+    left_to_owner: bool = False
 
     @property
     def members_restored(self) -> bool:
@@ -101,7 +102,7 @@ class RecoveryOptions:
 
     ``known``: an earlier copy of the journal, in case the file is gone. ``has_lease``: the caller already holds the
     environment's lease (lock). ``records``: whether to write to the journal, which stays unchanged after its final entry.
-    ``spares_redeployed``: only verify a system whose owner has replaced every member. ``verify_only``: revert nothing.
+    ``owner_changes``: changes after the run, which are kept. ``verify_only``: revert nothing.
     """
 
     writer: ev.Writer
@@ -109,7 +110,7 @@ class RecoveryOptions:
     known: Record | None = None
     has_lease: bool = False
     records: bool = True
-    spares_redeployed: bool = False
+    owner_changes: OwnerChanges | None = None
     verify_only: bool = False
 
 
@@ -341,10 +342,16 @@ class _Recovery:
         try:
             still_active = await environment.quiesce()  # an action that is still running would counteract the rollback
             restorer = MemberRestorer(
-                environment, environment.state.description, self._record, record_event=self._try_record, clock=self._clock
+                environment,
+                environment.state.description,
+                self._record,
+                record_event=self._try_record,
+                clock=self._clock,
+                owner_changes=options.owner_changes,
             )
-            redeployed = options.spares_redeployed and await restorer.was_redeployed()
+            redeployed = options.owner_changes is not None and await options.owner_changes.was_redeployed(environment)
             left = (*still_active, *await (restorer.verify() if redeployed or options.verify_only else restorer.restore()))
+            left_to_owner = redeployed or await restorer.is_left_to_owner()
             self._record_leaks(environment)
         finally:
             await environment.close()
@@ -358,4 +365,4 @@ class _Recovery:
         note = Quarantine(run=str(self._run_folder), id=self._record.started.run, differences=left)
         with contextlib.suppress(OSError):  # on a full disk, the marker of the unfinished run still blocks the next run
             save_quarantine(self._folder, note)
-        return RecoveryResult(acted=True, left=left, redeployed=redeployed)
+        return RecoveryResult(acted=True, left=left, left_to_owner=left_to_owner)

@@ -28,6 +28,7 @@ from meshkit_chaos.environments.state_directory import (
 )
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy
 from meshkit_chaos.run.fault_rollback_verification import SETTING_DIFFERENCE
+from meshkit_chaos.run.owner_changes import OwnerChanges
 from meshkit_chaos.run.rollback_after_crash import (
     RecoveryOptions,
     RecoveryResult,
@@ -42,8 +43,7 @@ from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 _JOURNAL_LOCK_TIMEOUT_NS: Final = 5 * 10**9
 _JOURNAL_LOCK_POLL_S: Final = 0.005
 _MAX_FUTILE_ATTEMPTS: Final = 5
-"""How often to verify once only settings differ. A health check may still pass, but no revert restores an address, and further
-reverts would start the members that the user stops to repair it."""
+"""How often to verify once no revert can help. A health check may still pass, or the owner may repair the system."""
 
 
 class WatchdogRollback:
@@ -56,7 +56,7 @@ class WatchdogRollback:
         self._folder = folder
         self._clock = clock
         self._leases = leases
-        self._futile_attempts, self._has_tried = 0, False
+        self._futile_attempts = 0
         self._environment: Path | None = None
         self._state: EnvironmentState | None = None
         if record.started is not None:
@@ -83,6 +83,7 @@ class WatchdogRollback:
             self._release_leases()
         else:
             self._restore_state_file(record)
+        owner_changes = OwnerChanges(record)
 
         async def attempt() -> bool:
             """Try the rollback once, release the inherited leases, and return whether it succeeded."""
@@ -92,7 +93,7 @@ class WatchdogRollback:
                 known=record,
                 has_lease=bool(self._leases),
                 records=reason is not None,
-                spares_redeployed=reason is None or self._has_tried,
+                owner_changes=owner_changes,
                 verify_only=self._futile_attempts > 0,
             )
             try:
@@ -108,7 +109,7 @@ class WatchdogRollback:
         )
 
     def _is_hopeless(self) -> bool:
-        """Return whether retries cannot help, because only settings differ, or the members or the saved state are gone."""
+        """Return whether retries cannot help, because only the owner can repair the rest or the saved state is gone."""
         removed = self._environment is not None and not (self._environment / STATE).exists()
         return removed or self._futile_attempts >= _MAX_FUTILE_ATTEMPTS
 
@@ -126,9 +127,8 @@ class WatchdogRollback:
         except Exception as error:  # noqa: BLE001  # a bug of ours must not leave the system broken
             _log(f"{type(error).__name__}: {error}")
         else:
-            self._has_tried = True
             only_settings = all(problem.endswith(SETTING_DIFFERENCE) for problem in result.left)
-            self._futile_attempts += options.verify_only or result.redeployed or only_settings
+            self._futile_attempts += options.verify_only or result.left_to_owner or only_settings
             return result.members_restored  # an unwritable journal is no reason to undo again
         return False
 

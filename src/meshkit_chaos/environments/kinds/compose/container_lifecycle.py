@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Callable
+from datetime import datetime
 from pathlib import Path
 from typing import Final
 
@@ -14,7 +15,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers, find_detached_sidecars
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE_OR_BUSY
 from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHooks
-from meshkit_chaos.environments.kinds.compose.logs import fetch_log_tail
+from meshkit_chaos.environments.kinds.compose.logs import fetch_engine_time, fetch_log_tail
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.member_draining import RunCheck
 from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
@@ -85,6 +86,16 @@ class ContainerLifecycle:
         """Return whether a container got its stop signal and still runs. Docker has then disabled its restart policy."""
         sent = self._signals.all().get(member)
         return sent is not None and container.up and sent.identity == container.identity
+
+    async def was_stopped_since(self, member: str, since: int) -> bool:
+        """Return whether a container exited or was created after a monotonic time, and not because of our stop signal."""
+        # The container is read last, so that it has no time to stop before the caller acts.
+        engine_since = float(await fetch_engine_time(self._engine)) - (SystemClock().monotonic_ns() - since) / 1e9
+        container, sent = await self._containers.find(member), self._signals.all().get(member)
+        if container is None or container.exit_status is None or (sent is not None and sent.identity == container.identity):
+            return False
+        times = (container.facts["Created"], container.facts["State"]["FinishedAt"])
+        return max(map(datetime.fromisoformat, times)).timestamp() > engine_since
 
     async def finish_stopping(self, member: str) -> None:
         """Wait until a container that got its stop signal has exited. As Docker does, kill it after its grace period."""
