@@ -15,6 +15,7 @@ from msgspec import structs
 from report_strategies import HOSTILE, invocations, text
 
 from golden_files import check_golden
+from meshkit_chaos.judge.unevaluated_outage_hint import UNEVALUATED_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
 from meshkit_chaos.notify.text_sanitisation import sanitise_text
 from meshkit_chaos.report.markdown_summary import MIN_BUDGET, render_summary
@@ -149,3 +150,12 @@ def test_invisible_and_bidi_characters_are_escaped(hostile: str) -> None:
     """Direction overrides, and invisible characters outside a flag emoji, are written as escape codes."""
     assert escape_unprintable(hostile).isprintable()
     assert "\\" in escape_unprintable(hostile)
+
+
+def test_a_pass_names_an_outage_that_no_objective_evaluates() -> None:
+    """The summary has the same hint as the terminal."""
+    invocation = build.passing_invocation().invocation
+    run, *others = invocation.runs
+    hinted = structs.replace(run.findings[0], hint=f"writes was bad during revert, {UNEVALUATED_HINT}")
+    runs = (structs.replace(run, findings=(hinted, *run.findings[1:])), *others)
+    assert "writes was bad during revert" in render_summary(structs.replace(invocation, runs=runs))

@@ -273,8 +273,9 @@ def _judge_fault_effect(record: Record, node: InjectNode, window: FaultWindow | 
     unseen = sorted(set(window.members) - {event.member for _, event in observations})
     if unseen or not window.members:
         detail = format_list(unseen) if unseen else "any member, because it had no targets"
+        why = ", because the run ended before that check" if unseen and record.first(ev.AbortDecided) else ""
         return assumption_finding(
-            name, "invalid", f"no effect of {node.step.fault} ({node.id}) was observed on {detail}", evidence
+            name, "invalid", f"no effect of {node.step.fault} ({node.id}) was observed on {detail}{why}", evidence
         )
     return assumption_finding(
         name, "pass", f"{node.step.fault} ({node.id}) took effect on {format_list(window.members)}", evidence

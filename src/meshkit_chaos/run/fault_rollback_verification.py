@@ -24,7 +24,7 @@ ReadyOf = Callable[[str], ReadinessCheck | None]
 Pull = Callable[[LeverCall], Awaitable[None]]
 ANY_DIGEST: Final = "any"
 """A wildcard digest that matches every other digest."""
-BUILD_DIFFERENCES: Final = ("runs another binary", "was started with other arguments")
+BUILD_DIFFERENCES: Final = ("runs another binary", "was started with other arguments or variables")
 """The messages for a member that has changed, but may work as well as before."""
 SETTING_DIFFERENCE: Final = "before the run"
 """The end of the message for a changed setting, such as an address."""

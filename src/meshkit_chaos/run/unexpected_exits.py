@@ -71,4 +71,4 @@ def _describe_redeployment(before: MemberState, now: MemberState) -> str:
     """Describe a change of binary or arguments, which marks a redeployment, or return an empty string."""
     if before.binary_digest != now.binary_digest:
         return "it runs another binary"
-    return "it was started with other arguments" if before.configuration_digest != now.configuration_digest else ""
+    return "it was started with other arguments or variables" if before.configuration_digest != now.configuration_digest else ""

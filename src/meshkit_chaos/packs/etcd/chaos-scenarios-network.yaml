@@ -49,7 +49,7 @@ scenarios:
   - id: leader-isolated
     title: When the leader is cut off, the others have a leader within five seconds
     description: >-
-      Look at --election-timeout (1000 ms): the others wait one to two of it, and the old leader steps down once it has heard
+      Look at --election-timeout (default 1000 ms): the others wait one to two of it, and the old leader steps down once it has heard
       nobody for as long.
     steps:
       - {fault: partition, id: cut, target: {role: leader}, hold: 7s}
@@ -60,7 +60,7 @@ scenarios:
   - id: leader-unheard
     title: When nobody hears the leader any more, another one leads within five seconds
     description: >-
-      Look at --heartbeat-interval (100 ms) and --election-timeout (1000 ms): the others hear no heartbeat and elect.
+      Look at --heartbeat-interval (default 100 ms) and --election-timeout (default 1000 ms): the others hear no heartbeat and elect.
     steps:
       - {fault: partition, id: mute, target: {role: leader}, with: {way: out}, hold: 7s}
     objectives:
@@ -70,7 +70,7 @@ scenarios:
   - id: leader-deaf
     title: When the leader hears nobody any more, another one leads within five seconds
     description: >-
-      Look at --election-timeout (1000 ms): a leader that hears no answer for so long steps down; only then the others elect.
+      Look at --election-timeout (default 1000 ms): a leader that hears no answer for so long steps down; only then the others elect.
     steps:
       - {fault: partition, id: deaf, target: {role: leader}, with: {way: in}, hold: 7s}
     objectives:
@@ -110,7 +110,7 @@ scenarios:
   - id: leader-slow
     title: A leader whose packets are 60 ms late goes on leading
     description: >-
-      Look at --heartbeat-interval (100 ms) and --election-timeout (1000 ms): etcd asks for ten times the way there and back,
+      Look at --heartbeat-interval (default 100 ms) and --election-timeout (default 1000 ms): etcd asks for ten times the way there and back,
       at least.
     steps:
       - {fault: latency, id: far, target: {role: leader}, with: {delay: 60ms, jitter: 10ms}, hold: 4s}
@@ -166,7 +166,7 @@ scenarios:
   - id: worse-and-worse
     title: On a link that grows slower, a leader can still be replaced
     description: >-
-      Look at --election-timeout (1000 ms): it must be ten times the way there and back between the farthest members.
+      Look at --election-timeout (default 1000 ms): it must be ten times the way there and back between the farthest members.
     blast_radius: {members: 2}
     timeout: 2m
     steps:

@@ -50,7 +50,7 @@ scenarios:
   - id: leader-killed
     title: When the leader crashes, writes are taken again within five seconds
     description: >-
-      Look at --election-timeout (1000 ms): the others wait one to two of it before they stand for election, and again if votes are
+      Look at --election-timeout (default 1000 ms): the others wait one to two of it before they stand for election, and again if votes are
       split. Until then there are no writes.
     tags: [smoke]
     steps:
@@ -71,7 +71,7 @@ scenarios:
   - id: leader-frozen
     title: When the leader freezes, writes are taken again within five seconds, and it follows once it thaws
     description: >-
-      Look at --election-timeout (1000 ms); and at the clients: those that know only the frozen member wait for as long as they like.
+      Look at --election-timeout (default 1000 ms); and at the clients: those that know only the frozen member wait for as long as they like.
     steps:
       - {fault: pause, id: freeze, target: {role: leader}, hold: 7s}
     objectives:
