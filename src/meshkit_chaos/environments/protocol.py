@@ -289,8 +289,8 @@ class RestartsCrashes(Protocol):
 class DetectsOwnerChanges(Protocol):
     """An environment that its owner may stop, or remove and deploy again under the same name."""
 
-    async def was_stopped_since(self, member: str, since: int) -> bool:
-        """Return whether a member is down, and exited or was created after a monotonic time without a fault's signal."""
+    async def was_stopped_since(self, member: str, since: int, *, last_fault: int) -> bool:
+        """Return whether a member went down after ``since``, and not because of its last fault. Times are monotonic ns."""
         ...
 
     async def was_redeployed(self, before: Mapping[str, MemberState]) -> bool:

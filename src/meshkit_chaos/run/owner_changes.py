@@ -15,7 +15,7 @@ class OwnerChanges:
 
     def __init__(self, record: Record) -> None:
         self._record = record
-        self._targets = {member for window in fault_windows(record) for member in window.members}
+        self._last_faults = {member: window.intended for window in fault_windows(record) for member in window.members}
         self._verified_at: int | None = None
         self._seen_running: set[str] = set()
         last = record.last(ev.FingerprintTaken)
@@ -42,7 +42,9 @@ class OwnerChanges:
         if self._verified_at is None or not (starts or isinstance(call, Resume)):
             return False
         if not isinstance(environment, DetectsOwnerChanges):  # a running target may still have to exit because of its fault
-            return call.member in self._seen_running - self._targets
+            return call.member in self._seen_running - self._last_faults.keys()
         if starts:
-            return await environment.was_stopped_since(call.member, self._verified_at)
+            return await environment.was_stopped_since(
+                call.member, self._verified_at, last_fault=self._last_faults.get(call.member, 0)
+            )
         return call.member in self._seen_running and (await environment.observe())[call.member].paused

@@ -410,7 +410,7 @@ class Engine:
         scenario = self._plan.scenario
         for name in dict.fromkeys((*scenario.steady_state.indicators, *scenario.rollback.verify)):
             if self._collector.started and self._collector.live_indicators.last(name).state == "bad":
-                message = "it is still bad although the faults are rolled back, so your system may need a repair"
+                message = "it was still bad in its last sample after the rollback; if it stays bad, your system needs a repair"
                 self.emit(ev.ProblemNoted(where=f"indicator {name}", message=message))
 
     async def _start_exited_members(self) -> None:

@@ -87,15 +87,17 @@ class ContainerLifecycle:
         sent = self._signals.all().get(member)
         return sent is not None and container.up and sent.identity == container.identity
 
-    async def was_stopped_since(self, member: str, since: int) -> bool:
+    async def was_stopped_since(self, member: str, since: int, *, last_fault: int) -> bool:
         """Return whether a container exited or was created after a monotonic time, and not because of our stop signal."""
         # The container is read last, so that it has no time to stop before the caller acts.
-        engine_since = float(await fetch_engine_time(self._engine)) - (SystemClock().monotonic_ns() - since) / 1e9
+        offset_s = float(await fetch_engine_time(self._engine)) - SystemClock().monotonic_ns() / 1e9
         container, sent = await self._containers.find(member), self._signals.all().get(member)
         if container is None or container.exit_status is None or (sent is not None and sent.identity == container.identity):
             return False
+        if container.restarts and container.started_at.timestamp() > last_fault / 1e9 + offset_s:
+            return True  # Docker records no time when a container is stopped between two restarts of a crash loop
         times = (container.facts["Created"], container.facts["State"]["FinishedAt"])
-        return max(map(datetime.fromisoformat, times)).timestamp() > engine_since
+        return max(map(datetime.fromisoformat, times)).timestamp() > since / 1e9 + offset_s
 
     async def finish_stopping(self, member: str) -> None:
         """Wait until a container that got its stop signal has exited. As Docker does, kill it after its grace period."""

@@ -393,8 +393,8 @@ class ComposeEnvironment:
             if one.restarts and (name in names or one.restarts > self._restarts_before.get(name, one.restarts))
         }
 
-    async def was_stopped_since(self, member: str, since: int) -> bool:
-        return await self._lifecycle.was_stopped_since(member, since)
+    async def was_stopped_since(self, member: str, since: int, *, last_fault: int) -> bool:
+        return await self._lifecycle.was_stopped_since(member, since, last_fault=last_fault)
 
     async def was_redeployed(self, before: Mapping[str, MemberState]) -> bool:
         """Return whether all the members' containers from ``before`` have been removed."""
