@@ -11,7 +11,9 @@ from meshkit_chaos.environments.kinds.compose.fault_requirements import uses_act
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
 from meshkit_chaos.environments.kinds.compose.shared_data import backing_directory
 from meshkit_chaos.environments.kinds.compose.stale_bind_mounts import check_bind_mounts
+from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import InjectNode, Plan
+from meshkit_chaos.plan.step_compiler import fault_steps
 
 
 async def find_restart_risks(
@@ -32,15 +34,17 @@ async def find_restart_risks(
 
 
 def _describe_lasting_limits(members: Mapping[str, Container], plans: Collection[Plan]) -> Iterator[str]:
-    def unset(*settings: str) -> str:
-        return ", ".join(name for name, one in members.items() if not any(map(one.facts["HostConfig"].get, settings)))
+    def unset(action: str, *settings: str) -> str:
+        steps = (step for plan in plans for step in fault_steps(plan.scenario.steps) if action in CATALOGUE[step.fault].pulls)
+        targets = {name for step in steps for name in step.target.names or members} & members.keys()
+        return ", ".join(name for name in sorted(targets) if not any(map(members[name].facts["HostConfig"].get, settings)))
 
-    if any(uses_action(plan, "limit-cpu") for plan in plans) and (names := unset("NanoCpus", "CpuQuota")):
+    if names := unset("limit-cpu", "NanoCpus", "CpuQuota"):
         yield (
             f"Docker cannot unset a CPU limit, so {names} may keep an unlimited quota (-1) until recreated; it overrides a "
             "later `docker update --cpus` at the next restart. To prevent that, give the service `cpus`"
         )
-    if any(uses_action(plan, "limit-memory") for plan in plans) and (names := unset("Memory")):
+    if names := unset("limit-memory", "Memory"):
         yield (
             f"Docker cannot unset a memory limit, so {names} may keep a limit of 1 EiB until recreated. To prevent that, give "
             "the service a `mem_limit`"
