@@ -236,3 +236,23 @@ def test_plan_names_a_full_quota_and_a_native_sidecar(namespace):
     eventually(lambda: system.run("plan") == 2 and "quota: full" in system.output, what="plan names the quota")
     system.describe(step("pause"), members={"statefulset": "echo", "count": 1, "container": "side"})
     assert (system.run("plan"), "initContainers" in system.output) == (2, True), system.output
+
+
+@nightly
+@pytest.mark.parametrize("read_only", [None, True, False])
+def test_plan_warns_if_a_restart_erases_all_data(namespace, read_only):
+    """A pause erases nothing."""
+    mounts = [] if read_only is None else [{"name": "data", "mountPath": "/data", "readOnly": read_only}]
+    system = EchoSystem(namespace, workload(container(command=["sleep", "999"], volumeMounts=mounts), replicas=1))
+    for fault in ("kill", "rolling-restart", "pause"):
+        assert system.describe(step(fault)).run("plan") == 0, system.output
+        assert ("no writable volume" in system.output) == (read_only is not False and fault != "pause")
+
+
+@nightly
+def test_plan_warns_if_a_drain_would_exceed_the_blast_radius(namespace):
+    """Both members run on one node."""
+    system = EchoSystem(namespace, workload(nodeName="n1"))
+    for fault, radius in (("drain-node", 1), ("zone-outage", 1), ("zone-outage", 2)):
+        system.describe(step(fault), scenario={"blast_radius": {"members": radius}}).run("plan")
+        assert ("has 2 members" in system.output) == (radius == 1), system.output

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from meshkit_chaos.environments.configured_requests import host_of, network_checks
+from meshkit_chaos.environments.kinds.kubernetes.actions.node_drain import fetch_zones
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import is_replaceable, vary_resources
-from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     BUDGETS,
     PODS,
@@ -20,7 +22,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, format_label_selector
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import LIMITED_RESOURCE, list_if_allowed, possible_targets
 from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import describe_delayed_kill
-from meshkit_chaos.environments.kinds.kubernetes.replacement_risks import find_replacement_risks
+from meshkit_chaos.environments.kinds.kubernetes.replacement_risks import describe_unsaved_data, find_replacement_risks
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
 from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses, find_routing_preference
 from meshkit_chaos.faults import CATALOGUE
@@ -94,9 +96,30 @@ async def _warn_about_steps(
             replaceable |= {
                 name: pod for name, pod in targets.items() if _may_back_off(step, pod, mesh) and is_replaceable(pod)
             }
+            if {"kill", "stop", "drain-node", "limit-memory"} & {*CATALOGUE[step.fault].pulls} and mesh.deploy is None:
+                warnings += describe_unsaved_data(targets.values())
+            warnings += await _warn_about_drain_size(api, step, plan, members)
             for pod in targets.values():
                 warnings += (f"{plan.scenario.id}: {line}" for line in _warn_about_step(step, pod, mesh))
     return warnings + await find_replacement_risks(api, mesh, replaceable)
+
+
+async def _warn_about_drain_size(api: KubeApi, step: FaultStep, plan: Plan, members: Mapping[str, MemberPod]) -> list[str]:
+    if (scope := CATALOGUE[step.fault].drains) is None:
+        return []
+    try:
+        zones = await fetch_zones(api) if scope == "zone" else {}
+    except ApiRefusal:  # the check of the permissions reports this
+        return []
+    places = {name: zones.get(pod.node, pod.node) for name, pod in members.items()}
+    targeted = {places[name] for name in possible_targets(step, plan, members)}
+    named = step.target.zone if scope == "zone" else step.target.node
+    return [
+        f"{plan.scenario.id}: the {scope} {place} has {count} members, so draining it would exceed the blast radius of "
+        f"{plan.blast_radius}; to allow that, set `blast_radius: {{members: {count}}}`"
+        for place, count in Counter(places.values()).items()
+        if place and place in targeted and (named or place) == place and count > plan.blast_radius
+    ]
 
 
 def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Warns about pods that would not come back as they were if a fault or its revert deleted them."""
+"""Warns about pods that would not come back as they were if a fault or its revert restarted or deleted them."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import Kuberne
 _KUBERNETES_LABEL: Final = re.compile(
     r"pod-template-hash|controller-revision-hash|(apps|statefulset|topology)\.kubernetes\.io/"
 )
+_READ_ONLY_VOLUMES: Final = frozenset({"configMap", "secret", "projected", "downwardAPI", "image"})
 
 
 async def find_replacement_risks(api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod]) -> list[str]:
@@ -37,6 +38,14 @@ async def find_replacement_risks(api: KubeApi, mesh: KubernetesSettings, pods: M
         if group.kind == "statefulset" and status.get("updatedReplicas", 0) < status.get("replicas", 0):
             warnings.append(f"{group.label} has an unfinished update, so a pod that the run replaces may get the new template")
     return warnings
+
+
+def describe_unsaved_data(pods: Collection[MemberPod]) -> Iterator[str]:
+    """Warn about each member without a writable volume. A restarted container gets a new file system."""
+    for pod in pods:
+        writable = {one["name"] for one in dig(pod.raw, "spec.volumes", ()) if _READ_ONLY_VOLUMES.isdisjoint(one)}
+        if not any(one["name"] in writable and not one.get("readOnly") for one in pod.spec.get("volumeMounts", ())):
+            yield f"the container {pod.container} has no writable volume, so a restart erases any data that only it holds"
 
 
 def _describe_added_labels(workload: KubeObject, pods: Collection[MemberPod]) -> Iterator[str]:
