@@ -15,6 +15,7 @@ from msgspec import structs
 from report_strategies import HOSTILE, invocations, text
 
 from golden_files import check_golden
+from meshkit_chaos.judge.stay_within_threshold_objectives import TOLERATED
 from meshkit_chaos.judge.unevaluated_outage_hint import UNEVALUATED_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
 from meshkit_chaos.notify.text_sanitisation import sanitise_text
@@ -159,3 +160,13 @@ def test_a_pass_names_an_outage_that_no_objective_evaluates() -> None:
     hinted = structs.replace(run.findings[0], hint=f"writes was bad during revert, {UNEVALUATED_HINT}")
     runs = (structs.replace(run, findings=(hinted, *run.findings[1:])), *others)
     assert "writes was bad during revert" in render_summary(structs.replace(invocation, runs=runs))
+
+
+@pytest.mark.parametrize("invariant", [True, False])
+def test_a_pass_names_a_tolerated_violation_of_an_invariant(invariant: bool) -> None:
+    """Short outages under a `stay` objective are routine, and are left out."""
+    invocation = build.passing_invocation().invocation
+    run, *others = invocation.runs
+    tolerated = structs.replace(run.findings[0], sentence=f"two primaries, {TOLERATED}", invariant=invariant)
+    runs = (structs.replace(run, findings=(*run.findings, tolerated)), *others)
+    assert ("two primaries" in render_summary(structs.replace(invocation, runs=runs))) == invariant

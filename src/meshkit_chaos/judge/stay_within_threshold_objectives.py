@@ -36,6 +36,7 @@ from meshkit_chaos.slo import Goodness, Indicator, IndicatorKind, Objective
 from meshkit_chaos.text_formatting import format_duration, format_interval, format_share
 
 _GAP_ROUNDS = 1.5  # beyond this a round is missing
+TOLERATED = "short enough for `tolerate`"
 _TOLERATED_ROUNDS = 2  # a clean handover within one round can show no leader or two
 _MS = 10**6
 
@@ -500,7 +501,7 @@ def _describe_share(share: Share, tolerated_ns: tuple[int, int], *, during: str)
         return f"bad for {bad} of {during}", allowed
     tolerated = format_interval(tolerated_ns[0] - tolerated_ns[0] % _MS, min(tolerated_ns[1], share.observed))
     if bad == format_duration(0):
-        return f"bad for {tolerated} of {during}, in outages short enough for `tolerate`", allowed
+        return f"bad for {tolerated} of {during}, in outages {TOLERATED}", allowed
     return f"bad for {bad} of {during}, not counting {tolerated} of tolerated outages", allowed
 
 

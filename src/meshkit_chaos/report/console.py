@@ -20,6 +20,7 @@ from meshkit_chaos.report.scenario_row_key_facts import (
     find_key_measurement,
     find_scenario_hint,
     list_noted_problems,
+    list_tolerated_violations,
 )
 from meshkit_chaos.report.shared_labels_and_formats import (
     SIMULATED_NOTE,
@@ -138,6 +139,7 @@ def _build_row(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row
     label = VERDICT_LABELS[repetition.verdict].lower() + (" (flaky)" if repetition.flaky else "")
     reason, hint = one_line(explain_scenario_verdict(repetition, runs)), one_line(find_scenario_hint(repetition, runs))
     reason = "\n".join([reason, *_describe_other_objectives(runs, shown=reason, failed=repetition.verdict == "fail")])
+    reason += "".join(f"\nallowed: {one_line(violation)}" for violation in list_tolerated_violations(runs))
     reason += "".join(f"\nnote: {one_line(problem)}" for problem in list_noted_problems(runs))
     return repetition.verdict, label, one_line(repetition.scenario), measured, reason, hint
 

@@ -15,6 +15,7 @@ from meshkit_chaos.report.scenario_row_key_facts import (
     find_key_measurement,
     find_scenario_hint,
     list_noted_problems,
+    list_tolerated_violations,
 )
 from meshkit_chaos.report.shared_labels_and_formats import (
     OUTCOME_LABELS,
@@ -80,9 +81,9 @@ def render_summary(
 
 
 def _list_notes(repetition: Repetition, runs: tuple[Verdict, ...]) -> list[str]:
-    """Return a scenario's noted problems, and the hint of a pass, which has no section of its own."""
+    """Return a scenario's noted problems and tolerated violations, and the hint of a pass, which has no section of its own."""
     hint = find_scenario_hint(repetition, runs) if repetition.verdict == "pass" else ""
-    return [note for note in (hint, *list_noted_problems(runs)) if note]
+    return [note for note in (hint, *list_tolerated_violations(runs), *list_noted_problems(runs)) if note]
 
 
 def _runs_of(invocation: InvocationVerdict, repetition: Repetition) -> tuple[Verdict, ...]:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct
 
+from meshkit_chaos.judge.stay_within_threshold_objectives import TOLERATED
 from meshkit_chaos.judge.unevaluated_outage_hint import UNEVALUATED_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Repetition, Verdict
 from meshkit_chaos.report.shared_labels_and_formats import URGENCY, explain_run_verdict, find_run_hint, limit_usage
@@ -67,3 +68,9 @@ def list_noted_problems(runs: Iterable[Verdict]) -> list[str]:
     """Return the distinct problems that the runs noted without changing their verdicts, such as a service's restart."""
     findings = (finding for run in runs for finding in run.findings)
     return list(dict.fromkeys(one.sentence for one in findings if one.about == "outcome" and one.id.startswith("problem-")))
+
+
+def list_tolerated_violations(runs: Iterable[Verdict]) -> list[str]:
+    """Describe each invariant that passed although it was violated for a while, such as by two primaries."""
+    passed = (one for run in runs for one in run.findings if one.invariant and one.verdict == "pass")
+    return list({one.id: one.sentence for one in passed if TOLERATED in one.sentence}.values())

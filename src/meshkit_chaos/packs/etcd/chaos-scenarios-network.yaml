@@ -99,7 +99,7 @@ scenarios:
       - {stay: writes, during: hold, tolerate: 3s}
 
   - id: flapping
-    title: A follower whose link comes and goes harms no write
+    title: A follower whose link comes and goes does not block writes through the others
     description: >-
       Look at --pre-vote (on since 3.5), and at how long followers take to catch up.
     steps:
@@ -119,7 +119,7 @@ scenarios:
       - {stay: writes, during: hold, tolerate: 1500ms}
 
   - id: follower-lossy
-    title: A follower that loses every fourth packet, in bursts, harms no write
+    title: A follower that loses every fourth packet, in bursts, does not block writes through the others
     description: >-
       Look at what the others wait for: a majority is enough for a write.
     steps:
@@ -155,7 +155,7 @@ scenarios:
       - {stay: same-leader, during: hold, tolerate: 0s}
 
   - id: follower-narrow
-    title: A follower on a narrow link harms no write
+    title: A follower on a narrow link does not block writes through the others
     description: >-
       Look at --snapshot-count: a follower that is far behind is sent everything, on the same narrow link.
     steps:

@@ -98,8 +98,8 @@ scenarios:
   - id: primary-killed
     title: When the primary crashes, writes are taken again within six seconds
     description: >-
-      Look at down-after-milliseconds (30 s, here 1 s): so long Sentinels wait before they call a server down; then a majority of them
-      must agree. Clients must ask a Sentinel for the new primary.
+      Look at down-after-milliseconds (30 s, here 1 s): the time until a Sentinel marks a server as down. A majority of
+      the Sentinels must then agree. Clients must ask a Sentinel for the new primary.
     tags: [smoke]
     prerequisites: &together
       - {indicator: watched, within: 30s}
