@@ -192,6 +192,27 @@ def test_a_starter_scenario_measures_an_exec_readiness_probe(namespace, kind, un
 
 
 @nightly
+@pytest.mark.parametrize(("period_s", "threshold", "in_sidecar"), [(10, 6, False), (2, 25, False), (5, 10, True)])
+def test_a_starter_scenario_outlasts_the_failure_threshold(namespace, period_s, threshold, in_sidecar):
+    """The readiness probe begins to fail soon after the restart, but the pod stays Ready until after the limit."""
+    script = "(mkdir /data/started || { sleep 14; : >/data/stuck; }) & exec python3 -m http.server 8000"
+    check = {"exec": {"command": ["sh", "-c", "test ! -e /data/stuck"]}}
+    probe = {"readinessProbe": check | {"periodSeconds": period_s, "failureThreshold": threshold}}
+    main = container(command=["sh", "-c", script])
+    containers = [main, container("side", command=["sleep", "999"]) | probe] if in_sidecar else [main | probe]
+    system = EchoSystem(namespace, workload(*containers, replicas=1, terminationGracePeriodSeconds=1))
+    namespace.wait_ready("statefulset/echo")
+    init_as_viewer(namespace, system.folder, "--from=statefulset/echo")
+    admin = {"KUBECONFIG": str(namespace.kubeconfig)}
+    assert system.run("run", "--tag=smoke", "--out=out", **admin) == 3, system.output
+    (verdict,) = (json.loads(one.read_text()) for one in system.folder.glob("out/runs/*/*/verdict.json"))
+    assert "recover-all-ready" in [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"]
+    namespace.kubectl("delete", "pod", "echo-0")
+    namespace.wait_ready("statefulset/echo")
+    assert system.run("recover", "out", "--wait=3m", **admin) == 0, system.output
+
+
+@nightly
 def test_a_crash_loop_after_the_run_is_dirty(namespace):
     """After the first crash, the member serves for eight seconds at a time."""
     script = "python3 -m http.server 8000 & if [ -e /data/lock ]; then sleep 8; exit 1; fi; : >/data/lock; wait"

@@ -48,10 +48,13 @@ _SCENARIO: Final = """
 """
 
 
-def add_scenario_file(draft: Draft, *, system: str, check: str, path: str, recover_s: int, ready_s: int) -> None:
+def add_scenario_file(
+    draft: Draft, *, system: str, check: str, path: str, recover_s: int, ready_s: int, ready_lag_s: int = 0
+) -> None:
     """Add scenarios that probe each member with ``check``, which is YAML. ``path`` is empty unless the check uses HTTP.
 
     ``ready_s`` is the time within which the platform must report a member as ready again, or 0 to ignore that status.
+    ``ready_lag_s`` is how long a health check can fail before that status changes.
     """
     respond = f"respond at {path}" if path else "accept connections"
     checked = f"{respond} and pass their health checks" if ready_s else respond
@@ -71,7 +74,8 @@ def add_scenario_file(draft: Draft, *, system: str, check: str, path: str, recov
     promise = "it is " + " and ".join(f"{state} within {limit}s" for state, limit in limits.items())
     objectives = [f"{{recover: all-up, within: {recover_s}s}}"]
     if ready_s:  # a short pause may end before the platform notices it
-        objectives.append(f"{{recover: all-ready, within: {ready_s}s, disturbance: optional}}")
+        onset = f", onset_within: {ready_s + ready_lag_s}s" if ready_lag_s else ""
+        objectives.append(f"{{recover: all-ready, within: {ready_s}s{onset}, disturbance: optional}}")
     requirements = _format_list("objectives", objectives)
     if len(container_names(draft.layout.members)) > 1:
         text += "".join(_OTHERS_INDICATOR.format(state=state) for state in limits)

@@ -69,6 +69,7 @@ def add_starter_scenarios(draft: Draft, members: Sequence[Container], snapshot: 
         path=probe.get("path", ""),
         recover_s=recover_s,
         ready_s=recover_s if has_probes else 0,
+        ready_lag_s=max(_readiness_lag_s(one, copied=bool(probe)) for one in members),
     )
     _add_service_scenario(draft, members[0], snapshot, probe=probe, recover_s=recover_s)
 
@@ -103,6 +104,14 @@ def _routes(member: Container, snapshot: Snapshot) -> Iterator[tuple[KubeObject,
             target = member.port_number(port.get("targetPort", port["port"]))
             if target and port.get("protocol", "TCP") == "TCP" and (target in member.ports or target not in declared):
                 yield service, port["port"], target
+
+
+def _readiness_lag_s(member: Container, *, copied: bool) -> int:
+    """Return how long a probe can fail before its pod is unready. The scenarios send a ``copied`` probe themselves."""
+    specs = (*member.pod["spec"]["containers"], *member.pod["spec"].get("initContainers", ()))
+    probes = (spec["readinessProbe"] for spec in specs if "readinessProbe" in spec and not (copied and spec == member.spec))
+    lags = (one.get("failureThreshold", 3) * max(one.get("periodSeconds", 10), one.get("timeoutSeconds", 1)) for one in probes)
+    return max(lags, default=0)
 
 
 def _guess_port(member: Container, snapshot: Snapshot) -> int:
