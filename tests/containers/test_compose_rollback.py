@@ -284,6 +284,23 @@ def test_the_watchdog_starts_nothing_that_the_owner_stopped(
 
 
 @pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("words", "status"), [("stop b", "exited"), ("kill b", "exited"), ("pause b", "paused"), ("stop -t0", "exited")]
+)
+def test_the_watchdog_keeps_a_stop_during_the_run(corner: Sandbox, engine: PrivateEngine, words: str, status: str) -> None:
+    """Only `recover` starts a member that the owner stopped while another one was paused."""
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {IDLE}}}") as compose:
+        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 6s}", "{recover: answers, within: 3s}")
+        run = corner.run("trial")
+        wait_for_event(run, ev.EffectObserved)
+        run_checked(*compose, *words.split())
+        assert run.ended(within=180) == 3, run.said()
+        wait_for(lambda: not corner.alive(), within=120, what="the watchdog gives up")
+        assert engine.inspect("staging-b-1")["State"]["Status"] == status
+        assert run_recover(run)[0] == 0
+
+
+@pytest.mark.nightly
 def test_a_recovered_run_is_not_rolled_back_again(corner: Sandbox, engine: PrivateEngine) -> None:
     """The watchdog does not change a finished run's journal, which therefore still shows a dirty project."""
     with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, worker: {IDLE}}}") as compose:

@@ -112,7 +112,7 @@ def diff_fingerprints(before: dict[str, MemberState], after: dict[str, MemberSta
 def _diff_settings(before: Mapping[str, str], after: Mapping[str, str]) -> Iterable[str]:
     for name, value in before.items():
         if name not in after:
-            yield f"{name} is no longer {value}, as it was {SETTING_DIFFERENCE}"
+            yield f"{name} is no longer {value}, although it was {SETTING_DIFFERENCE}"
         elif after[name] != value:
             yield f"{name} is {after[name]}, but was {value} {SETTING_DIFFERENCE}"
 

@@ -36,7 +36,8 @@ async def find_restart_risks(
 def _describe_lasting_limits(members: Mapping[str, Container], plans: Collection[Plan]) -> Iterator[str]:
     def unset(action: str, *settings: str) -> str:
         steps = (step for plan in plans for step in fault_steps(plan.scenario.steps) if action in CATALOGUE[step.fault].pulls)
-        targets = {name for step in steps for name in step.target.names or members} & members.keys()
+        named = ((step.target.dependency,) if step.target.dependency else step.target.names for step in steps)
+        targets = {name for names in named for name in names or members} & members.keys()
         return ", ".join(name for name in sorted(targets) if not any(map(members[name].facts["HostConfig"].get, settings)))
 
     if names := unset("limit-cpu", "NanoCpus", "CpuQuota"):
