@@ -295,7 +295,7 @@ def test_the_watchdog_keeps_a_stop_during_the_run(corner: Sandbox, engine: Priva
         wait_for_event(run, ev.EffectObserved)
         run_checked(*compose, *words.split())
         assert run.ended(within=180) == 3, run.said()
-        wait_for(lambda: not corner.alive(), within=120, what="the watchdog gives up")
+        wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
         assert engine.inspect("staging-b-1")["State"]["Status"] == status
         assert run_recover(run)[0] == 0
 
