@@ -238,3 +238,25 @@ def test_recover_explains_how_to_forget_a_dirty_system_that_was_deleted(namespac
     assert named[1].startswith(str(system.folder))
     shutil.rmtree(named[1])
     assert system.run("recover", **admin) == 0, system.output
+
+
+@nightly
+def test_plan_warns_of_a_target_without_members(namespace):
+    """That is only a warning, because an earlier step may move a member there."""
+    system = EchoSystem(namespace)
+    for target in ({"zone": "nowhere"}, {"node": "none"}, {"labels": {"tier": "none"}}, {"names": ["echo-0"]}):
+        system.describe(step("pause") | {"target": target})
+        assert (system.run("plan"), "no member matches" in system.output) == (0, "names" not in target), system.output
+
+
+@nightly
+def test_the_environment_of_a_deleted_namespace_can_be_removed(namespace):
+    """The advice of `recover` works."""
+    system, admin = EchoSystem(namespace).describe(step("pause")), {"KUBECONFIG": str(namespace.kubeconfig)}
+    assert system.run("env", "up", "echo.yaml", **admin) == 0, system.output
+    namespace.kubectl("delete", "namespace", namespace.name)
+    try:
+        assert (system.run("recover", "--env=echo.yaml", **admin), "env down" in system.output) == (3, True), system.output
+        assert system.run("env", "down", "echo", **admin) == 0, system.output
+    finally:
+        namespace.kubectl("create", "namespace", namespace.name)

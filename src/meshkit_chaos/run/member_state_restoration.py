@@ -22,6 +22,7 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops, find_crash_suspects
 from meshkit_chaos.run.fault_rollback_verification import (
+    SETTING_DIFFERENCE,
     compare_with_fingerprint,
     describe_not_ready,
     describe_not_running,
@@ -71,6 +72,7 @@ class MemberRestorer:
         deployed = any(event.detail.startswith(ev.REDEPLOYED) for _, event in record.of(ev.MemberDied))
         self._before = ignore_digests(before) if deployed and before is not None else before
         self._problems: dict[str, str] = {}
+        self._has_ended_fault = False
 
     async def restore(self) -> tuple[str, ...]:
         """Revert the run's faults, newest first, wait for late effects, and verify the members.
@@ -102,6 +104,7 @@ class MemberRestorer:
         await self._restart_unready_members()
         await self._undo_late_effects(unconfirmed)
         self._record_event(ev.RollbackFinished(left=tuple(self._problems)))
+        self._has_ended_fault = any(one.outstanding and one.node not in self._problems for one in self._windows)
         differences = await self.verify()
         return (*differences, *self._problems.values()) if differences else ()
 
@@ -196,15 +199,20 @@ class MemberRestorer:
     async def verify(self) -> tuple[str, ...]:
         """Compare the members with their state before the run, record the result, and return the differences.
 
-        Only readiness is waited for, because a resumed member may need a moment.
+        Only readiness is waited for. After a revert, that includes the platform's health status, which is among the settings.
         """
         touched = {member for window in self._windows for member in window.members}
         until = self._clock.monotonic_ns() + ready_timeout_ns(self._description)
+        health_until = 0
+        if self._has_ended_fault and self._record.started is not None:
+            health_until = max(until, self._clock.monotonic_ns() + self._record.started.plan.scenario.rollback.within.ns)
         while True:
             after, differences = await compare_with_fingerprint(
                 self._environment, self._before, ready=self._description.readiness_check_of, touched=touched
             )
-            if not differences or self._clock.monotonic_ns() >= until or await self._find_changed_members() != {}:
+            now = self._clock.monotonic_ns()
+            may_lag = now < health_until and all(one.endswith(SETTING_DIFFERENCE) for one in differences)
+            if not differences or not (may_lag or (now < until and await self._find_changed_members() == {})):
                 break
             await asyncio.sleep(_POLL_INTERVAL_S)
         if after is not None:

@@ -12,6 +12,7 @@ from meshkit_chaos.authoring.from_compose.starter_scenarios import find_port
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Snapshot
 from meshkit_chaos.authoring.from_kubernetes.containers import Container, reference_of
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import readiness_lag_s, readiness_probes
 from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses, find_routing_preference
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import SCENARIOS
@@ -108,10 +109,8 @@ def _routes(member: Container, snapshot: Snapshot) -> Iterator[tuple[KubeObject,
 
 def _readiness_lag_s(member: Container, *, copied: bool) -> int:
     """Return how long a probe can fail before its pod is unready. The scenarios send a ``copied`` probe themselves."""
-    specs = (*member.pod["spec"]["containers"], *member.pod["spec"].get("initContainers", ()))
-    probes = (spec["readinessProbe"] for spec in specs if "readinessProbe" in spec and not (copied and spec == member.spec))
-    lags = (one.get("failureThreshold", 3) * max(one.get("periodSeconds", 10), one.get("timeoutSeconds", 1)) for one in probes)
-    return max(lags, default=0)
+    probes = readiness_probes(member.pod).items()
+    return readiness_lag_s(probe for name, probe in probes if not (copied and name == member.spec["name"]))
 
 
 def _guess_port(member: Container, snapshot: Snapshot) -> int:

@@ -39,6 +39,7 @@ from meshkit_chaos.environments.kinds.kubernetes.preflight import (
     find_running_workload_problems,
     warn_about_metering,
 )
+from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import wait_for_failing_probes
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed, find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import (
     create_namespace,
@@ -363,6 +364,7 @@ class KubernetesEnvironment:
             async with asyncio.timeout(self.scope.ready_within.seconds):
                 for member in self._were_ready:
                     await self.scope.pods.until(member, partial(is_ready, member))
+            await wait_for_failing_probes(self.scope.api, self.scope.mesh.namespace, self.scope.pods)
 
     def running_since(self, member: str) -> int | None:
         return self._starts.latest.get(member)

@@ -99,6 +99,10 @@ class NamespaceLease:
                 await self._api.create(LEASES.path(self._namespace), LEASES.new({"name": LEASE_NAME}, spec=self._build_spec()))
             )
         except ApiRefusal as error:
+            if error.status == HTTPStatus.NOT_FOUND and error.said.startswith("namespaces "):
+                raise EnvironmentProblem(
+                    f"namespace {self._namespace} does not exist; if you deleted it, remove the environment with `env down`"
+                ) from None
             if error.status != HTTPStatus.CONFLICT:
                 raise
             raise self._busy_error("another run, which started just before this one") from None

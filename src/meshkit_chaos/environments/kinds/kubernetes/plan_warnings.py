@@ -22,11 +22,13 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, format_label_selector
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import LIMITED_RESOURCE, list_if_allowed, possible_targets
 from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import describe_delayed_kill
+from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import warn_about_readiness_lag
 from meshkit_chaos.environments.kinds.kubernetes.replacement_risks import describe_unsaved_data, find_replacement_risks
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
 from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses, find_routing_preference
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.plan import Plan
+from meshkit_chaos.plan import Placement, Plan
+from meshkit_chaos.plan.member_placement import describe_existing_placements, matches_placement
 from meshkit_chaos.plan.step_compiler import fault_steps
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 from meshkit_chaos.scenario.model import FaultStep
@@ -90,6 +92,7 @@ async def _warn_about_steps(
     replaceable: dict[str, MemberPod] = {}
     for plan in plans:
         members = {name: pod for name, pod in pods.items() if name in plan.capabilities.members}
+        warnings += warn_about_readiness_lag(plan.scenario, members)
         for step in fault_steps(plan.scenario.steps):
             targets = members if CATALOGUE[step.fault].drains else possible_targets(step, plan, pods)
             replaceable |= targets if _replaces_pods(step) or step.fault in LIMITED_RESOURCE else {}
@@ -98,10 +101,26 @@ async def _warn_about_steps(
             }
             if {"kill", "stop", "drain-node", "limit-memory"} & {*CATALOGUE[step.fault].pulls} and mesh.deploy is None:
                 warnings += describe_unsaved_data(targets.values())
+            warnings += await _warn_about_placement(api, step, plan, members)
             warnings += await _warn_about_drain_size(api, step, plan, members)
             for pod in targets.values():
                 warnings += (f"{plan.scenario.id}: {line}" for line in _warn_about_step(step, pod, mesh))
     return warnings + await find_replacement_risks(api, mesh, replaceable)
+
+
+async def _warn_about_placement(api: KubeApi, step: FaultStep, plan: Plan, members: Mapping[str, MemberPod]) -> list[str]:
+    try:
+        zones = await fetch_zones(api) if step.target.zone else {}
+    except ApiRefusal:  # the check of the permissions reports this
+        return []
+    placements = [
+        Placement(node=pod.node, zone=zones.get(pod.node, ""), labels=dig(pod.raw, "metadata.labels", {}))
+        for pod in members.values()
+    ]
+    if not placements or any(matches_placement(step.target, one) for one in placements):
+        return []
+    existing = describe_existing_placements(step.target, placements)
+    return [f"{plan.scenario.id}: no member matches the target of {step.fault} at present{existing}"]
 
 
 async def _warn_about_drain_size(api: KubeApi, step: FaultStep, plan: Plan, members: Mapping[str, MemberPod]) -> list[str]:

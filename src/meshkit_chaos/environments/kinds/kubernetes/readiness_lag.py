@@ -1,0 +1,77 @@
+"""A pod stays Ready until its probe has failed several times, so a run must not trust that status too early."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import EVENTS, KubeObject, dig, parse_timestamp
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.slo.probe import ReadyCheck
+
+_EVENT_DELAY_S: Final = 3
+"""The time for an event to arrive, and for the rounding of its timestamp to seconds."""
+_POLL_INTERVAL_S: Final = 1
+
+
+def readiness_probes(pod: KubeObject) -> dict[str, KubeObject]:
+    """Return the readiness probes of a pod's containers and sidecars, by container name."""
+    specs = (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ()))
+    return {spec["name"]: spec["readinessProbe"] for spec in specs if "readinessProbe" in spec}
+
+
+def readiness_lag_s(probes: Iterable[KubeObject]) -> int:
+    """Return how long one of these probes can fail before its pod is unready."""
+    return max((probe.get("failureThreshold", 3) * _interval_s(probe) for probe in probes), default=0)
+
+
+def _interval_s(probe: KubeObject) -> int:
+    return int(max(probe.get("periodSeconds", 10), probe.get("timeoutSeconds", 1)))
+
+
+def _longest_lag_s(pods: Mapping[str, MemberPod]) -> int:
+    return readiness_lag_s(probe for pod in pods.values() for probe in readiness_probes(pod.raw).values())
+
+
+def warn_about_readiness_lag(scenario: Scenario, pods: Mapping[str, MemberPod]) -> Iterator[str]:
+    """Yield a warning if a scenario's time limits rest on the Ready status alone, and do not allow for its lag."""
+    lagging = {one.name for one in scenario.indicators if one.probe and isinstance(one.probe.check, ReadyCheck)}
+    timed = [(one, one.within) for one in scenario.objectives if one.within is not None and not one.on_workload]
+    if (lag_s := _longest_lag_s(pods)) and all(one.indicator in lagging for one, _ in timed):
+        yield from (
+            f"{scenario.id}: a pod stays Ready for up to {lag_s}s after its probe begins to fail, so {one.id} may miss an "
+            f"outage; set `onset_within: {within.seconds + lag_s:g}s`, or probe the members directly"
+            for one, within in timed
+            if one.onset_within is None and one.settle.seconds < lag_s
+        )
+
+
+async def wait_for_failing_probes(api: KubeApi, namespace: str, pods: WorkloadPods) -> None:
+    """Wait until no Ready container has a failing readiness probe. Raises EnvironmentProblem or TimeoutError."""
+    if (lag_s := _longest_lag_s(pods.last)) and (failing := await _find_failing_pods(api, namespace, pods)):
+        sys.stderr.write(f"waiting for the next readiness probes of {', '.join(sorted(failing))}\n")
+        async with asyncio.timeout(lag_s + _EVENT_DELAY_S):
+            while await _find_failing_pods(api, namespace, pods):  # noqa: ASYNC110  # a probe that passes causes no event
+                await asyncio.sleep(_POLL_INTERVAL_S)
+
+
+async def _find_failing_pods(api: KubeApi, namespace: str, pods: WorkloadPods) -> set[str]:
+    """Return the pods in which a container is ready, although its last readiness probe may have failed."""
+    events = dig(await api.get(EVENTS.path(namespace), {"fieldSelector": "reason=Unhealthy"}), "items", ())
+    by_uid, failing = {pod.uid: pod for pod in (await pods.fetch_pods()).values()}, set()
+    for event in (one for one in events if one.get("lastTimestamp") and "Readiness probe" in one.get("message", "")):
+        container = dig(event, "involvedObject.fieldPath", "").partition("{")[2].removesuffix("}")
+        if (pod := by_uid.get(dig(event, "involvedObject.uid"))) and container in pod.ready_containers:
+            probe, failed_at = readiness_probes(pod.raw).get(container, {}), parse_timestamp(event["lastTimestamp"])
+            if failed_at > max(_ready_since(pod), api.now() - _interval_s(probe) - _EVENT_DELAY_S):
+                failing.add(pod.name)
+    return failing
+
+
+def _ready_since(pod: MemberPod) -> float:
+    conditions = (one for one in dig(pod.raw, "status.conditions", ()) if (one["type"], one["status"]) == ("Ready", "True"))
+    return max((parse_timestamp(one["lastTransitionTime"]) for one in conditions), default=0)
