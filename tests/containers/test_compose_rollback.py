@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-import time
 from pathlib import Path
 
 import pytest
@@ -219,85 +218,6 @@ def test_a_redeployed_member_keeps_its_new_limit(corner: Sandbox, engine: Privat
         run_checked(*compose, "up", "--detach")
         assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
         assert engine.inspect("staging-a-1")["HostConfig"]["NanoCpus"] == 750_000_000
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize(
-    "commands", [["down -t0", "create"], ["down -t0", "create", "start a"], ["up -t0 --no-start --force-recreate"]]
-)
-def test_the_watchdog_leaves_a_later_deployment_alone(corner: Sandbox, engine: PrivateEngine, commands: list[str]) -> None:
-    """The member cannot start twice, so the watchdog is still retrying when the team creates new containers."""
-    once = IDLE.replace("trap exit", "mkdir /lock || exit 1; trap exit")
-    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {once}, b: {IDLE}}}") as compose:
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS)
-        assert corner.run("trial").ended(within=180) == 3
-        time.sleep(8)  # the pauses between the retries grow
-        for words in commands:
-            run_checked(*compose, *words.split())
-        wait_for(lambda: not corner.alive(), within=400, what="the watchdog gives up")
-        assert engine.inspect("staging-b-1")["State"]["Status"] == "created"
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize(("words", "status"), [("stop -t0", "exited"), ("kill a", "exited"), ("pause a", "paused")])
-def test_the_watchdog_leaves_a_repair_alone(corner: Sandbox, engine: PrivateEngine, words: str, status: str) -> None:
-    """The run is dirty only because a worker has exited, so no further revert can help."""
-    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, worker: {IDLE}}}") as compose:
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", RECOVERS)
-        run = corner.run("trial")
-        wait_for_event(run, ev.FaultInjected)
-        engine.docker("kill", "staging-worker-1")
-        assert run.ended(within=180) == 3
-        files = corner.folder / "state/environments/mesh"
-        wait_for(lambda: any("has tried" in one.read_text() for one in files.glob("*.json")), within=90, what="a first attempt")
-        run_checked(*compose, *words.split())
-        wait_for(lambda: not corner.alive(), within=200, what="the watchdog gives up")
-        assert engine.inspect("staging-a-1")["State"]["Status"] == status
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize(
-    ("second_start", "words"),
-    [
-        ("sleep 999", "stop -t0"),
-        ("sleep 999", "kill b"),
-        ("sleep 999", "pause b"),
-        ("exit 1", "stop -t0"),
-        ("exit 1", "stop a"),
-    ],
-)
-def test_the_watchdog_starts_nothing_that_the_owner_stopped(
-    corner: Sandbox, engine: PrivateEngine, second_start: str, words: str
-) -> None:
-    """The target hangs or is in a crash loop after its restart, so its revert has failed and is being retried."""
-    broken = shell_service("true", "restart: always").replace("trap exit", f"mkdir /lock || {second_start}; trap exit")
-    mesh = mesh_of("[a, b]", STAGING)
-    with running_project(corner.folder, mesh, f"services: {{a: {broken}, b: {IDLE}}}") as compose:
-        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS)
-        assert corner.run("trial").ended(within=300) == 3
-        run_checked(*compose, *words.split())
-        container = "staging-b-1" if words.endswith(" b") else "staging-a-1"
-        stopped = engine.inspect(container)["State"]
-        wait_for(lambda: not corner.alive(), within=400, what="the watchdog gives up")
-        assert engine.inspect(container)["State"] == stopped
-        assert stopped["Status"] in {"exited", "paused"}
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize(
-    ("words", "status"), [("stop b", "exited"), ("kill b", "exited"), ("pause b", "paused"), ("stop -t0", "exited")]
-)
-def test_the_watchdog_keeps_a_stop_during_the_run(corner: Sandbox, engine: PrivateEngine, words: str, status: str) -> None:
-    """Only `recover` starts a member that the owner stopped while another one was paused."""
-    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {IDLE}}}") as compose:
-        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 6s}", "{recover: answers, within: 3s}")
-        run = corner.run("trial")
-        wait_for_event(run, ev.EffectObserved)
-        run_checked(*compose, *words.split())
-        assert run.ended(within=180) == 3, run.said()
-        wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
-        assert engine.inspect("staging-b-1")["State"]["Status"] == status
-        assert run_recover(run)[0] == 0
 
 
 @pytest.mark.nightly

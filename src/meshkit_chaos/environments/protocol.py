@@ -289,6 +289,14 @@ class RestartsCrashes(Protocol):
 class DetectsOwnerChanges(Protocol):
     """An environment that its owner may stop, or remove and deploy again under the same name."""
 
+    async def next_outside_change(self) -> ProblemNoted:
+        """Wait for a change that the run did not make. It is recorded at once, so that the watchdog knows of it."""
+        ...
+
+    async def was_just_stopped_on_request(self, member: str) -> bool:
+        """Return whether anyone has recently requested a member's stop, as opposed to its exiting by itself."""
+        ...
+
     async def was_stopped_since(self, member: str, since: int, *, last_fault: int) -> bool:
         """Return whether a member went down after ``since``, and not because of its last fault. Times are monotonic ns."""
         ...

@@ -136,9 +136,11 @@ def judge_deaths(record: Record) -> Iterator[Finding]:
     It is not invalid, because a fault elsewhere in the system may have caused the exit. It is not a pass, because more than the
     planned fault occurred. It is not a failure either: the objectives determine whether the service suffered.
     """
+    outside = {one.where.partition(" ")[2] for _, one in record.of(ev.ProblemNoted) if one.outside_at is not UNSET}
     for entry, event in record.of(ev.MemberDied):
         deployed = event.detail.startswith(ev.REDEPLOYED)
-        what = "was redeployed during the run" if deployed else "exited by itself, without an active fault"
+        what = "exited after a change from outside" if event.member in outside else "exited by itself, without an active fault"
+        what = "was redeployed during the run" if deployed else what
         what = "did not recover by itself" if event.detail == ev.NOT_SUPERVISED else what
         yield Finding(
             about="outcome",

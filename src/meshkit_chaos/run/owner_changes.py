@@ -1,15 +1,21 @@
-"""Keeps the watchdog's retries from undoing what the owner of a system does, such as stopping it for a repair."""
+"""Keeps the watchdog from undoing what the owner of a system does, such as stopping it for a repair."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from msgspec import UNSET
 
 from meshkit_chaos.environments.protocol import DetectsOwnerChanges, Environment
-from meshkit_chaos.faults import Join, LeverCall, Lift, MemberState, Resume, Start
+from meshkit_chaos.faults import Impose, Join, Kill, Leave, LeverCall, Lift, MemberState, NamedLever, Resume, Start, Stop
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, outstanding_faults
+
+
+async def record_outside_changes(environment: Environment, record_event: Callable[[ev.AnyEvent], object]) -> None:
+    """Record each change from outside the run as it occurs, until cancelled."""
+    while isinstance(environment, DetectsOwnerChanges):
+        record_event(await environment.next_outside_change())
 
 
 class OwnerChanges:
@@ -20,8 +26,22 @@ class OwnerChanges:
         self._last_faults = {member: window.intended for window in fault_windows(record) for member in window.members}
         noted = ((one.where.removeprefix("service "), one.outside_at) for _, one in record.of(ev.ProblemNoted))
         self._changed_during_run = {name for name, at in noted if at is not UNSET and at > self._last_faults.get(name, 0)}
+        active = {window.node for window in outstanding_faults(record)}
+        intents = [intent for _, intent in record.of(ev.FaultIntended)]
+        calls = [call for intent in intents if intent.node in active for call in intent.calls]
         undos = (call for window in outstanding_faults(record) for call in window.undo)
         self._paused_by_run = {call.member for call in undos if isinstance(call, Resume)}
+        self._stopped_by_run = {call.member for call in calls if isinstance(call, Kill | Stop | Leave)}
+        # A revert stops the whole member if nothing restarts its process, and a slow request may act after its revert.
+        self._stopped_by_run |= {
+            member
+            for window in fault_windows(record)
+            for member in window.members
+            if window.injected is None or (window.outstanding and any(map(_may_restart, window.undo)))
+        }
+        self._under_custom_action = {
+            call.member for call in calls if isinstance(call, Impose) and isinstance(call.condition, NamedLever)
+        }
         self._verified_at: int | None = None
         self._seen_running: set[str] = set()
         last = record.last(ev.FingerprintTaken)
@@ -44,16 +64,26 @@ class OwnerChanges:
 
     async def would_be_undone_by(self, call: LeverCall, environment: Environment) -> bool:
         """Return whether an action would start or resume a member that its owner has stopped or paused."""
-        starts = isinstance(call, Start | Join) or (isinstance(call, Lift) and call.condition == "hit-process")
-        if self._verified_at is None or not (starts or isinstance(call, Resume)):
+        member, starts = call.member, isinstance(call, Start | Join) or _may_restart(call)
+        if not (starts or isinstance(call, Resume)) or (self._verified_at is None and member in self._under_custom_action):
             return False
         if not isinstance(environment, DetectsOwnerChanges):  # a running target may still have to exit because of its fault
-            return call.member in self._seen_running - self._last_faults.keys()
-        if call.member in self._changed_during_run and (starts or call.member not in self._paused_by_run):
-            state = (await environment.observe())[call.member]
+            return member in self._seen_running - self._last_faults.keys()
+        if self._verified_at is None and await self._changed_unnoticed(call, environment):
+            self._changed_during_run.add(member)
+        if member in self._changed_during_run and (starts or member not in self._paused_by_run):
+            state = (await environment.observe())[member]
             return state.paused or not state.up
-        if starts:
-            return await environment.was_stopped_since(
-                call.member, self._verified_at, last_fault=self._last_faults.get(call.member, 0)
-            )
-        return call.member in self._seen_running and (await environment.observe())[call.member].paused
+        if starts and self._verified_at is not None:
+            return await environment.was_stopped_since(member, self._verified_at, last_fault=self._last_faults.get(member, 0))
+        return member in self._seen_running and (await environment.observe())[member].paused
+
+    async def _changed_unnoticed(self, call: LeverCall, environment: DetectsOwnerChanges) -> bool:
+        """Return whether the owner made the change that an action would undo, when the runner was too late to record it."""
+        if isinstance(call, Resume):
+            return not any(call in window.undo for window in fault_windows(self._record))
+        return call.member not in self._stopped_by_run and await environment.was_just_stopped_on_request(call.member)
+
+
+def _may_restart(call: LeverCall) -> bool:
+    return isinstance(call, Lift) and call.condition == "hit-process"

@@ -31,6 +31,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
     run_undo_calls,
 )
 from meshkit_chaos.run.live_indicators import NO_LAG, LiveIndicators
+from meshkit_chaos.run.owner_changes import record_outside_changes
 from meshkit_chaos.run.required_observation_time import revert_outage_waits, stay_outage_waits
 from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, SampleCollector, SampleSink
 from meshkit_chaos.run.scenario_prerequisite_checks import check_prerequisites
@@ -288,6 +289,7 @@ class Engine:
             self._watch_members,
             lambda: watch_gateway(self._environment, self.emit),
             lambda: self._executor.stalls.watch(self._append),
+            lambda: record_outside_changes(self._environment, self._append),
             self._run_workloads,
             *([self._environment.watch_incidents] if isinstance(self._environment, ReportsIncidents) else []),
         )

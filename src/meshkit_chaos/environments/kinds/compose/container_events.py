@@ -12,10 +12,11 @@ import math
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.compose.containers import ONE_OFF_LABEL, PROJECT_LABEL, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.containers import ONE_OFF_LABEL, PROJECT_LABEL, Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.logs import fetch_engine_time
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.run_journal.events import ProblemNoted
@@ -25,6 +26,15 @@ _RECONNECT_S: Final = 0.5
 _OWN_REQUEST_NS: Final = 3 * 10**9
 """How long after a request of this run the Engine may report it."""
 _STOP_SIGNALS: Final = frozenset({"2", "3", "9", "15"})
+Change = Literal["stopped", "paused", "started"]
+
+
+async def was_signalled_to_stop(engine: DockerEngine, container: Container) -> bool:
+    """Return whether the Engine still has an event for a stop signal to a container since its last start."""
+    filters = json.dumps({"container": [container.id], "event": ["kill"]})
+    since, until = f"{max(0, container.started_at.timestamp()):.6f}", await fetch_engine_time(engine)
+    response = await engine.request("GET", "/events", since=since, until=until, filters=filters)
+    return any(json.loads(line)["Actor"]["Attributes"].get("signal") in _STOP_SIGNALS for line in response.content.splitlines())
 
 
 @dataclass(slots=True)
@@ -61,17 +71,21 @@ class IncidentWatcher:
         self._expected: set[str] = set()
         self._since = ""
         self._clock = SystemClock()
-        self._own_until: dict[str, float] = {}
-        self._outside: dict[tuple[str, str], int] = {}
+        self._own_until: dict[tuple[str, Change], float] = {}
+        self._reported: set[tuple[str, Change]] = set()
+        self.outside_changes: asyncio.Queue[ProblemNoted] = asyncio.Queue()
+        self.stopped_outside: set[str] = set()
+        """The containers that got a stop signal from outside the run, and have not started since."""
 
     @contextlib.contextmanager
-    def acting_on(self, *names: str) -> Iterator[None]:
-        """Attribute the signals that these containers get during the block to this run."""
-        self._own_until |= dict.fromkeys(names, math.inf)
+    def causing(self, change: Change, *names: str) -> Iterator[None]:
+        """Attribute one type of change to these containers during the block to this run."""
+        keys = [(name, change) for name in names]
+        self._own_until |= dict.fromkeys(keys, math.inf)
         try:
             yield
         finally:
-            self._own_until |= dict.fromkeys(names, self._clock.monotonic_ns() + _OWN_REQUEST_NS)
+            self._own_until |= dict.fromkeys(keys, self._clock.monotonic_ns() + _OWN_REQUEST_NS)
 
     def expect_exit(self, member: str) -> None:
         """Note that a fault causes a member's next exit."""
@@ -105,7 +119,26 @@ class IncidentWatcher:
         listed = await self._containers.listed()
         self._names |= {one.id: name for name, one in listed.items()}
         for name in self._containers.find_unlisted_replicas(listed):
-            self._outside.setdefault((name, "started"), self._clock.monotonic_ns())
+            self._note_change(name, "started")
+
+    def _note_change(self, name: str, change: Change) -> None:
+        """Report a change to a container, unless this run has caused it."""
+        now = self._clock.monotonic_ns()
+        if (change == "stopped" and name in self._expected) or now < self._own_until.get((name, change), 0):
+            return
+        if change == "stopped":
+            self.stopped_outside.add(name)
+        if (name, change) not in self._reported:
+            self._reported.add((name, change))
+            message = f"it was {change} through the Docker API, but not by a built-in fault"
+            self.outside_changes.put_nowait(ProblemNoted(where=f"service {name}", message=message, outside_at=now))
+
+    def _note_start(self, name: str) -> None:
+        """Forget a container's earlier stops. Events are ordered, so none of their signals is still to be reported."""
+        self.stopped_outside.discard(name)
+        self._reported.discard((name, "stopped"))
+        if self._own_until.get((name, "stopped")) != math.inf:
+            self._own_until.pop((name, "stopped"), None)
 
     async def _count(self, event: Mapping[str, Any]) -> None:
         container, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
@@ -115,10 +148,8 @@ class IncidentWatcher:
         incidents = self._incidents[name]
         match event["Action"]:
             case "kill" | "pause" as action:
-                now, stops = self._clock.monotonic_ns(), action == "pause" or attributes.get("signal") in _STOP_SIGNALS
-                own = name in self._expected or now < self._own_until.get(name, 0)
-                if stops and container in self._names and not own:
-                    self._outside.setdefault((name, "paused" if action == "pause" else "stopped"), now)
+                if container in self._names and (action == "pause" or attributes.get("signal") in _STOP_SIGNALS):
+                    self._note_change(name, "paused" if action == "pause" else "stopped")
             case "oom":
                 incidents.oom_kills += 1
                 self._on_oom(name)
@@ -131,6 +162,7 @@ class IncidentWatcher:
             case _:
                 incidents.restarts += not incidents.signalled
                 incidents.signalled = False
+                self._note_start(name)
         self._since = "{}.{:09}".format(*divmod(event["timeNano"] + 1, 10**9))
 
     def take(self) -> list[ProblemNoted]:
@@ -138,13 +170,5 @@ class IncidentWatcher:
         described = sorted([*((name, one.describe()) for name, one in self._incidents.items()), *self._remarks])
         self._remarks.clear()
         self._incidents.clear()
-        outside = [
-            ProblemNoted(
-                where=f"service {name}",
-                message=f"it was {how} through the Docker API, but not by a built-in fault",
-                outside_at=at,
-            )
-            for (name, how), at in self._outside.items()
-        ]
-        self._outside.clear()
+        outside = [self.outside_changes.get_nowait() for _ in range(self.outside_changes.qsize())]
         return [ProblemNoted(where=f"service {name}", message=f"it {text}") for name, text in described if text] + outside

@@ -6,14 +6,13 @@ import asyncio
 import contextlib
 import re
 import signal
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import replace
 from pathlib import PurePosixPath
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.actions.process_table import ListedProcess
-from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
 from meshkit_chaos.environments.kinds.compose.helper_containers import HelperContainers
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
@@ -31,9 +30,9 @@ class ContainerProcessTable:
     """The processes of one member's container. Health checks and other ``docker exec`` commands are not among them."""
 
     def __init__(
-        self, member: str, containers: ProjectContainers, helpers: HelperContainers, lifecycle: ContainerLifecycle
+        self, member: str, containers: ProjectContainers, helpers: HelperContainers, stop: Callable[[str], Awaitable[None]]
     ) -> None:
-        self._member, self._containers, self._helpers, self._lifecycle = member, containers, helpers, lifecycle
+        self._member, self._containers, self._helpers, self._stop = member, containers, helpers, stop
         self._helper = ""
         self._turn = asyncio.Lock()
         self.stopped_at: list[int] = []
@@ -73,7 +72,7 @@ class ContainerProcessTable:
     async def end_member(self) -> None:
         """Stop the container as ``docker stop`` would, because its other processes were no target."""
         self.stopped_at.append(SystemClock().monotonic_ns())
-        await self._lifecycle.stop_or_kill(self._member)
+        await self._stop(self._member)
 
     async def remove_helper(self) -> None:
         async with self._turn:

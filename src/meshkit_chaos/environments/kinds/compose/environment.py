@@ -22,7 +22,7 @@ from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.http_tcp_command_checks import reconnect_unless_member, run_redacted_check
 from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
 from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
-from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher
+from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher, was_signalled_to_stop
 from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle, timeout_for_check
 from meshkit_chaos.environments.kinds.compose.container_processes import ContainerProcessTable
 from meshkit_chaos.environments.kinds.compose.containers import ContainerMissing
@@ -30,7 +30,12 @@ from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeploymen
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
 from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
-from meshkit_chaos.environments.kinds.compose.fault_requirements import affects_everyone, prepare_helper_image, uses_action
+from meshkit_chaos.environments.kinds.compose.fault_requirements import (
+    affects_everyone,
+    may_stop_through_docker,
+    prepare_helper_image,
+    uses_action,
+)
 from meshkit_chaos.environments.kinds.compose.health_status import find_unchecked, read_health, wait_until_checked
 from meshkit_chaos.environments.kinds.compose.helper_containers import PROCESS_SIGNALS, HelperContainers
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
@@ -51,6 +56,7 @@ from meshkit_chaos.environments.kinds.compose.project_survey import Survey
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
 from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
 from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
+from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.kinds.driver import require_supported_faults
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
@@ -125,6 +131,7 @@ class ComposeEnvironment:
         )
         self._specs = {spec.name: spec for spec in state.members if not spec.once}
         self._server = ""
+        self._keeps_outside_stops = False
         self._were_healthy: list[str] = []
         self._restarts_before: dict[str, int] = {}
         self._unchecked: list[str] = []
@@ -152,10 +159,11 @@ class ComposeEnvironment:
             links=self._links,
             incidents=self._incidents,
             persistent=plan is None,
+            stopped_sidecars=UndoRecords(folder / "stopped-sidecars", str),
         )
         self._signal_helpers = helpers = HelperContainers(containers, image, PROCESS_SIGNALS)
         self._has_signalled = False
-        self._processes = {name: ContainerProcessTable(name, containers, helpers, self._lifecycle) for name in self._specs}
+        self._processes = {name: ContainerProcessTable(name, containers, helpers, self._stop_or_kill) for name in self._specs}
         self._workload_access: ClientAccess | None = None
         self._actions = MemberActions(folder, description, dict, self, process_table=self._processes.__getitem__)
 
@@ -194,6 +202,7 @@ class ComposeEnvironment:
     async def claim(self, plan: Plan) -> None:
         """Raise CannotRun if a container of this persistent environment is missing, or the plan's faults are impossible."""
         await asyncio.to_thread(require_supported_faults, plan)
+        self._keeps_outside_stops = not may_stop_through_docker(plan)
         try:
             await self._routes.location()
             for name in self._specs:
@@ -250,12 +259,17 @@ class ComposeEnvironment:
         """Drain the member if the call requests it, then kill, stop or pause its container."""
         if isinstance(call, Stop) and call.drain and (await self.containers.require(call.member)).up:
             await drain(call.member, self._description.drain, self.check)
-        with self._incidents.acting_on(call.member):
+        with self._incidents.causing("paused" if isinstance(call, Pause) else "stopped", call.member):
             if isinstance(call, Stop):
                 within = self._description.stop_within if self._settings.fixed_stop_timeout else None
                 await self._lifecycle.stop(call.member, within)
             else:
                 await (self._lifecycle.kill if isinstance(call, Kill) else self._lifecycle.pause)(call.member)
+
+    async def _stop_or_kill(self, member: str) -> None:
+        if member not in self._incidents.stopped_outside:
+            with self._incidents.causing("stopped", member):
+                await self._lifecycle.stop_or_kill(member)
 
     async def start_without_waiting(self, member: str) -> None:
         await self._start(self._spec(member))
@@ -270,6 +284,8 @@ class ComposeEnvironment:
             await self._deployment.up(await self._routes.location(), joining=spec.name)
             await self._limits.reapply(spec.name)
 
+        if self._keeps_outside_stops and spec.name in self._incidents.stopped_outside:
+            raise EnvironmentProblem(f"{spec.name} was stopped from outside the run, so only `recover` starts it")
         require_unchanged_binary(spec, self.state)
         await self._starter.start(spec.name, create=create if joining else None)
 
@@ -329,8 +345,7 @@ class ComposeEnvironment:
                 await self._actions.change(call, spec)
             case Lift(condition="hit-process"):
                 self._has_signalled = True
-                with self._incidents.acting_on(spec.name):  # the member is stopped if nothing has restarted its process
-                    await self._actions.change(call, spec)
+                await self._actions.change(call, spec)
                 self._actions.forget(call)  # another measurement would need the helper container again
                 if self._plan is None:
                     await self._processes[spec.name].remove_helper()
@@ -392,6 +407,13 @@ class ComposeEnvironment:
             for name, one in (await self.containers.all()).items()
             if one.restarts and (name in names or one.restarts > self._restarts_before.get(name, one.restarts))
         }
+
+    async def next_outside_change(self) -> ProblemNoted:
+        return await self._incidents.outside_changes.get()
+
+    async def was_just_stopped_on_request(self, member: str) -> bool:
+        container = await self.containers.find(member)
+        return container is not None and await was_signalled_to_stop(self.containers.engine, container)
 
     async def was_stopped_since(self, member: str, since: int, *, last_fault: int) -> bool:
         return await self._lifecycle.was_stopped_since(member, since, last_fault=last_fault)

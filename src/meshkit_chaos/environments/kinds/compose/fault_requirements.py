@@ -43,6 +43,11 @@ def uses_action(plan: Plan, action: LeverName) -> bool:
     return any(action in CATALOGUE[step.fault].given(step.parameters).levers for step in steps)
 
 
+def may_stop_through_docker(plan: Plan) -> bool:
+    """Return whether a custom action, or a system that fences its members, may stop a container as its owner would."""
+    return uses_action(plan, "named-lever") or any(node.step.may_exit for node in plan.nodes if isinstance(node, InjectNode))
+
+
 def affects_everyone(plan: Plan) -> bool:
     """Return whether a network fault of the plan also affects the services that the environment file does not list."""
     steps = (node.step for node in plan.nodes if isinstance(node, InjectNode))

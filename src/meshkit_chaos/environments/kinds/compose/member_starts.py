@@ -9,19 +9,21 @@ from dataclasses import dataclass, field
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
-from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher
+from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher, was_signalled_to_stop
 from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_LABEL
 from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHooks
 from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
+from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberStarter:
     """Starts the containers of one project. Every method raises EnvironmentProblem.
 
-    ``started_after`` and ``running_since`` bound the time of each last start.
+    ``started_after`` and ``running_since`` bound the time of each last start. ``stopped_sidecars`` holds the identity of each
+    sidecar that its owner has stopped, because the Engine soon forgets who caused an exit.
     """
 
     containers: ProjectContainers
@@ -31,6 +33,7 @@ class MemberStarter:
     links: ContainerLinks
     incidents: IncidentWatcher
     persistent: bool
+    stopped_sidecars: UndoRecords[str]
     started_after: dict[str, int] = field(default_factory=dict)
     running_since: dict[str, int] = field(default_factory=dict)
 
@@ -79,11 +82,19 @@ class MemberStarter:
 
     async def reattach_sidecars(self, member: str) -> bool:
         """Restart the sidecars that have lost a namespace of this member, and return whether there were any."""
-        sidecars = await self.lifecycle.find_detached_sidecars(member)
+        detached = await self.lifecycle.find_detached_sidecars(member)
+        sidecars = {name: one for name, one in detached.items() if not await self._was_stopped_by_owner(name, one)}
         for name in sidecars:
             self.incidents.note(name, f"shares a namespace with {member}, so the run restarted it")
-        with self.incidents.acting_on(*sidecars):
+        with self.incidents.causing("stopped", *sidecars):
             await asyncio.gather(
                 *(self.lifecycle.restart(name, one, gracefully=self.persistent) for name, one in sidecars.items())
             )
         return bool(sidecars)
+
+    async def _was_stopped_by_owner(self, name: str, sidecar: Container) -> bool:
+        if sidecar.up or not self.persistent:
+            return False
+        if name in self.incidents.stopped_outside or await was_signalled_to_stop(self.containers.engine, sidecar):
+            self.stopped_sidecars.write(name, sidecar.identity)
+        return self.stopped_sidecars.all().get(name) == sidecar.identity

@@ -1,0 +1,155 @@
+"""Tests that neither a run nor its watchdog undoes what the owner of a running project does."""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+
+import pytest
+from lab_runs import Sandbox, wait_for
+from private_docker_engine import PrivateEngine, run_checked
+from small_compose_project import STAGING, mesh_of, running_project, shell_service, write_scenario
+from test_compose_crashes import kill_together, run_recover, wait_for_event
+from test_compose_rollback import CRASHES_ON_REQUEST, IDLE, RECOVERS
+
+from meshkit_chaos.run_journal import events as ev
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.nightly, pytest.mark.usefixtures("engine")]
+
+
+@pytest.mark.parametrize(
+    "commands", [["down -t0", "create"], ["down -t0", "create", "start a"], ["up -t0 --no-start --force-recreate"]]
+)
+def test_the_watchdog_leaves_a_later_deployment_alone(corner: Sandbox, engine: PrivateEngine, commands: list[str]) -> None:
+    """The member cannot start twice, so the watchdog is still retrying when the team creates new containers."""
+    once = IDLE.replace("trap exit", "mkdir /lock || exit 1; trap exit")
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {once}, b: {IDLE}}}") as compose:
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS)
+        assert corner.run("trial").ended(within=180) == 3
+        time.sleep(8)  # the pauses between the retries grow
+        for words in commands:
+            run_checked(*compose, *words.split())
+        wait_for(lambda: not corner.alive(), within=400, what="the watchdog gives up")
+        assert engine.inspect("staging-b-1")["State"]["Status"] == "created"
+
+
+@pytest.mark.parametrize(("words", "status"), [("stop -t0", "exited"), ("kill a", "exited"), ("pause a", "paused")])
+def test_the_watchdog_leaves_a_repair_alone(corner: Sandbox, engine: PrivateEngine, words: str, status: str) -> None:
+    """The run is dirty only because a worker has exited, so no further revert can help."""
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, worker: {IDLE}}}") as compose:
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 4s}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.FaultInjected)
+        engine.docker("kill", "staging-worker-1")
+        assert run.ended(within=180) == 3
+        files = corner.folder / "state/environments/mesh"
+        wait_for(lambda: any("has tried" in one.read_text() for one in files.glob("*.json")), within=90, what="a first attempt")
+        run_checked(*compose, *words.split())
+        wait_for(lambda: not corner.alive(), within=200, what="the watchdog gives up")
+        assert engine.inspect("staging-a-1")["State"]["Status"] == status
+
+
+@pytest.mark.parametrize(
+    ("second_start", "words"),
+    [
+        ("sleep 999", "stop -t0"),
+        ("sleep 999", "kill b"),
+        ("sleep 999", "pause b"),
+        ("exit 1", "stop -t0"),
+        ("exit 1", "stop a"),
+    ],
+)
+def test_the_watchdog_starts_nothing_that_the_owner_stopped(
+    corner: Sandbox, engine: PrivateEngine, second_start: str, words: str
+) -> None:
+    """The target hangs or is in a crash loop after its restart, so its revert has failed and is being retried."""
+    broken = shell_service("true", "restart: always").replace("trap exit", f"mkdir /lock || {second_start}; trap exit")
+    mesh = mesh_of("[a, b]", STAGING)
+    with running_project(corner.folder, mesh, f"services: {{a: {broken}, b: {IDLE}}}") as compose:
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", RECOVERS)
+        assert corner.run("trial").ended(within=300) == 3
+        run_checked(*compose, *words.split())
+        container = "staging-b-1" if words.endswith(" b") else "staging-a-1"
+        stopped = engine.inspect(container)["State"]
+        wait_for(lambda: not corner.alive(), within=400, what="the watchdog gives up")
+        assert engine.inspect(container)["State"] == stopped
+        assert stopped["Status"] in {"exited", "paused"}
+
+
+@pytest.mark.parametrize(
+    ("words", "status"), [("stop b", "exited"), ("kill b", "exited"), ("pause b", "paused"), ("stop -t0", "exited")]
+)
+def test_the_watchdog_keeps_a_stop_during_the_run(corner: Sandbox, engine: PrivateEngine, words: str, status: str) -> None:
+    """Only `recover` starts a member that the owner stopped while another one was paused."""
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {IDLE}}}") as compose:
+        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 6s}", "{recover: answers, within: 3s}")
+        run = corner.run("trial")
+        wait_for_event(run, ev.EffectObserved)
+        run_checked(*compose, *words.split())
+        assert run.ended(within=180) == 3, run.said()
+        wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
+        assert engine.inspect("staging-b-1")["State"]["Status"] == status
+        assert engine.inspect("staging-a-1")["State"]["Running"] == words.endswith(" b")
+        assert "by itself" not in run.said()
+        assert run_recover(run)[0] == 0
+
+
+@pytest.mark.parametrize("recorded", [True, False])
+@pytest.mark.parametrize("fault", ["kill", "pause"])
+def test_a_stop_is_kept_after_a_crash_of_the_runner(corner: Sandbox, engine: PrivateEngine, fault: str, recorded: bool) -> None:
+    """The target and a member that crashed are restored. The others stay as their owner left them."""
+    services = f"services: {{a: {IDLE}, b: {IDLE}, c: {IDLE}, d: {shell_service(CRASHES_ON_REQUEST)}}}"
+    with running_project(corner.folder, mesh_of("[a, b, c, d]", STAGING), services):
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 90s}}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.EffectObserved)
+        if not recorded:
+            os.kill(run.process.pid, signal.SIGSTOP)
+        for words in ("exec -d staging-d-1 busybox touch /crash", "stop staging-b-1", "pause staging-c-1", "wait staging-d-1"):
+            engine.docker(*words.split())
+        for _ in range(90 if recorded else 0):  # displaces the Engine's own record of the stop
+            engine.docker("update", "--restart=no", "staging-b-1", "staging-c-1", "staging-d-1")
+        kill_together(run.process.pid)
+        run.ended(within=60)
+        wait_for(lambda: not corner.alive(), within=400, what="the watchdog gives up")
+        statuses = [engine.inspect(f"staging-{name}-1")["State"]["Status"] for name in "abcd"]
+        assert statuses == ["running", "exited", "paused", "running"]
+        assert run_recover(run)[0] == 0
+
+
+@pytest.mark.parametrize(
+    "fault",
+    [
+        "memory-pressure, with: {left: 32mb}",
+        "kill, with: {arguments: '^(busybox )?sleep 777'}",
+        "pause, with: {arguments: '^(busybox )?sleep 777'}",
+    ],
+)
+def test_a_revert_keeps_the_stop_of_its_target(corner: Sandbox, engine: PrivateEngine, fault: str) -> None:
+    """These reverts would start a target that the fault had made exit."""
+    service = shell_service("busybox sleep 777 & true")
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {service}}}") as compose:
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}", "{recover: answers, within: 3s}")
+        run = corner.run("trial")
+        wait_for_event(run, ev.FaultInjected)
+        run_checked(*compose, "stop", "-t0")
+        assert run.ended(within=180) == 3, run.said()
+        wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
+        assert engine.inspect("staging-a-1")["State"]["Status"] == "exited"
+        assert run_recover(run)[0] == 0
+
+
+def test_a_sidecar_that_the_owner_stopped_is_not_reattached(corner: Sandbox, engine: PrivateEngine) -> None:
+    """Its exit code is the same as if it had died with its member."""
+    sidecar = shell_service("true", "network_mode: 'service:a'")
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, side: {sidecar}}}"):
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 6s}", "{recover: answers, within: 5s}")
+        run = corner.run("trial")
+        wait_for_event(run, ev.FaultInjected)
+        engine.docker("kill", "staging-side-1")
+        assert run.ended(within=180) == 3, run.said()
+        wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
+        assert engine.inspect("staging-side-1")["State"]["Status"] == "exited"
+        engine.docker("start", "staging-side-1")
+        assert run_recover(run)[0] == 0
