@@ -5,7 +5,8 @@ from __future__ import annotations
 import signal
 
 import pytest
-from echo_system import EchoSystem, container, step, workload
+from echo_system import EchoSystem, container, service, step, workload
+from pack_projects import init_as_viewer
 from test_cluster_crashes import journal_pid, send
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
@@ -47,3 +48,22 @@ def test_recover_waits_until_the_pod_is_ready(namespace):
     run.wait()
     assert system.run("recover", "out", "--wait=1m") == 0, system.output
     assert namespace.get("pods")["items"][0]["status"]["containerStatuses"][0]["ready"]
+
+
+@pytest.mark.parametrize(
+    ("start_s", "probe", "code"),
+    [
+        (20, None, 1),
+        (14, {"exec": {"command": ["sh", "-c", ":"]}}, 1),
+        (14, {"tcpSocket": {"port": 8000}}, 0),
+        (0, None, 0),
+    ],
+)
+def test_the_starter_scenario_for_a_service_covers_the_restart(namespace, start_s, probe, code):
+    """Without a real readiness probe, the Service sends requests to a pod that does not listen yet."""
+    command = ["sh", "-c", f"mkdir /data/started || sleep {start_s}; exec python3 -m http.server 8000"]
+    main = container(command=command, readinessProbe=probe and probe | {"periodSeconds": 1, "timeoutSeconds": 3})
+    system = EchoSystem(namespace, workload(main, terminationGracePeriodSeconds=1), service())
+    namespace.wait_ready("statefulset/echo")
+    init_as_viewer(namespace, system.folder, "--from=statefulset/echo")
+    assert system.run("run", "service-survives-crash", KUBECONFIG=str(namespace.kubeconfig)) == code, system.output

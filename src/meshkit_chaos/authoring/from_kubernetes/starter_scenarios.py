@@ -63,6 +63,8 @@ def add_starter_scenarios(draft: Draft, members: Sequence[Container], snapshot: 
         for one in members
         for spec in (*one.pod["spec"]["containers"], *one.pod["spec"].get("initContainers", ()))
     )
+    if not has_probes:
+        draft.notes.append("the pods have no readiness probe, so a Service sends requests to a pod that is still starting")
     add_scenario_file(
         draft,
         system="workload",
@@ -165,10 +167,9 @@ def _add_service_scenario(
         return
     address = f"{name_of(service)}.{snapshot.namespace}.svc:{port}"
     check = format_flow(_build_check(probe if target == main else {}, address))[1:-1]
-    promise, objective = (
-        "the Service fails for at most 5 of 20 seconds",
-        "{stay: service-up, during: hold, allowed: 25%, tolerate: 0s}",
-    )
+    promise = "the Service fails for at most 5 seconds after its exit and after its start"
+    objective = "{stay: service-up, during: hold, allowed: 25%, tolerate: 0s}"
+    objective += "\n      - {recover: service-up, within: 5s, settle: 5s, disturbance: optional}"
     if member.replicas == 1:
         promise, objective = (
             f"the Service recovers within {recover_s} seconds",
