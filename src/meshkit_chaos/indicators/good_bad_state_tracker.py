@@ -36,7 +36,8 @@ from meshkit_chaos.indicators.threshold_evaluation import Assessment, Assessor, 
 from meshkit_chaos.promql import Evaluator, Labels, PromQLError, SeriesLike, Storage, parse
 from meshkit_chaos.promql.prometheus_target_label_view import PrometheusView
 from meshkit_chaos.run_journal.sample_data_types import Round, Samples
-from meshkit_chaos.slo import Band, Duration, Goodness, Indicator, Probe
+from meshkit_chaos.slo import Band, Goodness, Indicator, Probe
+from meshkit_chaos.text_formatting import format_duration
 
 _MAX_MISSED_ROUNDS: Final = 3
 """The number of rounds that a probe may miss, beyond its timeout, before its last result is out of date."""
@@ -147,7 +148,7 @@ class IndicatorTracker:
                 return f"no sample from {source!r} yet"
             probe, age = self._probes[source], a_round.end - last.end
             if age > probe.timeout.ns + _MAX_MISSED_ROUNDS * probe.every.ns:
-                return f"the last sample from {source!r} is {Duration(age)} old"
+                return f"the last sample from {source!r} is {format_duration(age)} old"
             if reason := explain_incomplete_round(last, expected_absent_members(facts.windows, last)):
                 return reason
         return ""

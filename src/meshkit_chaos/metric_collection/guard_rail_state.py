@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from msgspec import Struct
 
 from meshkit_chaos.slo import Duration, Goodness
+from meshkit_chaos.text_formatting import format_duration
 
 
 class IndicatorReading(Struct, frozen=True, kw_only=True):
@@ -63,7 +64,7 @@ class GuardRailState:
             return replace(self, silent_since=None, last_tick=tick)
         since = tick if self.silent_since is None else self.silent_since
         tripped = tick - since >= self.bad_for.ns
-        detail = f"{self.indicator} was unknown for {Duration(tick - since)} (limit {self.bad_for}): {reading.detail}"
+        detail = f"{self.indicator} was unknown for {format_duration(tick - since)} (limit {self.bad_for}): {reading.detail}"
         return replace(self, silent_since=since, last_tick=tick, tripped=tripped, detail=detail if tripped else "")
 
     def _advance_bad(self, reading: IndicatorReading, tick: int) -> GuardRailState:
@@ -71,7 +72,7 @@ class GuardRailState:
         span = 0 if self.bad_ns is None or self.last_tick is None else tick - self.last_tick
         bad_ns = (self.bad_ns or 0) + span
         tripped = bad_ns >= self.bad_for.ns
-        detail = f"{self.indicator} was continuously bad for {Duration(bad_ns)} (limit {self.bad_for}): {reading.detail}"
+        detail = f"{self.indicator} was continuously bad for {format_duration(bad_ns)} (limit {self.bad_for}): {reading.detail}"
         return replace(
             self, bad_ns=bad_ns, silent_since=None, last_tick=tick, tripped=tripped, detail=detail if tripped else ""
         )

@@ -41,6 +41,7 @@ from meshkit_chaos.run_journal.sample_data_types import Round
 from meshkit_chaos.run_journal.sample_rows import TimedSamples
 from meshkit_chaos.scenario.metrics_server_settings import ExternalMetrics
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_duration
 
 OnTimedRound = Callable[[Round, dict[str, TimedSamples]], None]
 OnEvent = Callable[[ev.AnyEvent], None]
@@ -319,7 +320,7 @@ class ExternalSource:
         """Add a warning to ``warnings`` if samples are more than one interval ahead of the server's own time ``now``."""
         newest = max((series.times[-1] for series in result.series), default=0)
         if newest > now + self._config.external.every.ns:
-            warnings[f"sample timestamps are {Duration(newest - now)} ahead of the source's own clock"] = None
+            warnings[f"sample timestamps are {format_duration(newest - now)} ahead of the source's own clock"] = None
 
     def _emit_rounds(self, fetched_until: int, warning: str) -> None:
         """Pass the completed scrape rounds to ``on_round``, and warn if the server scrapes less often than configured.
