@@ -153,3 +153,18 @@ def test_a_sidecar_that_the_owner_stopped_is_not_reattached(corner: Sandbox, eng
         assert engine.inspect("staging-side-1")["State"]["Status"] == "exited"
         engine.docker("start", "staging-side-1")
         assert run_recover(run)[0] == 0
+
+
+@pytest.mark.parametrize("words", ["stop", "stop -t0", "kill --signal=INT"])
+def test_a_stop_during_the_targets_shutdown_is_kept(corner: Sandbox, engine: PrivateEngine, words: str) -> None:
+    """The owner's signal follows that of the fault."""
+    slow = shell_service("trap 'touch /draining; sleep 6; exit' TERM")
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {slow}}}") as compose:
+        write_scenario(corner.folder, "{fault: stop, target: {names: [a]}, hold: 2s}", "{recover: answers, within: 3s}")
+        run = corner.run("trial")
+        wait_for(lambda: "draining" in engine.docker("diff", "staging-a-1"), within=120, what="the signal arrives")
+        run_checked(*compose, *words.split())
+        assert run.ended(within=180) == 3, run.said()
+        wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
+        assert engine.inspect("staging-a-1")["State"]["Status"] == "exited"
+        assert run_recover(run)[0] == 0

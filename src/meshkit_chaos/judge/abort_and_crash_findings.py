@@ -142,6 +142,7 @@ def judge_deaths(record: Record) -> Iterator[Finding]:
         what = "exited after a change from outside" if event.member in outside else "exited by itself, without an active fault"
         what = "was redeployed during the run" if deployed else what
         what = "did not recover by itself" if event.detail == ev.NOT_SUPERVISED else what
+        advice = "" if event.detail == ev.NOT_SUPERVISED or event.member in outside else _MAY_EXIT_HINT
         yield Finding(
             about="outcome",
             id=f"member-died-{event.member}",
@@ -149,7 +150,7 @@ def judge_deaths(record: Record) -> Iterator[Finding]:
             sentence=f"{event.member} {what}: {event.detail}",
             hint="run again when no deployment is in progress, or require a lease"
             if deployed
-            else f"see the log of {event.member}{'' if event.detail == ev.NOT_SUPERVISED else _MAY_EXIT_HINT}",
+            else f"see the log of {event.member}{advice}",
             evidence=(entry.seq,),
         )
 

@@ -16,6 +16,7 @@ from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.indicators.good_bad_state_tracker import drop_lost_points
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT, format_fault_free_scenario
 from meshkit_chaos.judge.indicator_series import effective_kind, missing_metrics_hint, sampling_interval, series_of, to_readings
+from meshkit_chaos.judge.outside_changes import find_outside_changes
 from meshkit_chaos.judge.recovery_time_estimator import unsampled_time
 from meshkit_chaos.judge.stay_within_threshold_objectives import bad_share
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
@@ -256,7 +257,8 @@ def _judge_fault_effect(record: Record, node: InjectNode, window: FaultWindow | 
             f"{event.member} after {format_duration(entry.t - window.injected)}: {event.detail}" for entry, event in ended
         )
         sentence = f"the fault ended early: {node.step.fault} ({node.id}) stopped affecting {detail}"
-        return assumption_finding(name, "invalid", sentence, evidence, hint=_RESTARTED_HINT)
+        hint = next((change.reason for change in find_outside_changes(record)), _RESTARTED_HINT)
+        return assumption_finding(name, "invalid", sentence, evidence, hint=hint)
     ineffective = [event for _, event in observations if not event.bit]
     if ineffective:
         members = format_list(f"{event.member}: {event.detail}" for event in ineffective)

@@ -7,6 +7,7 @@ successful revert or no fault targeted it.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from typing import Final
@@ -116,10 +117,17 @@ class MemberRestorer:
             for name, state in changed.items()
         )
 
+    async def _skips(self, call: LeverCall) -> bool:
+        """Return whether an action would undo a change by the owner, and remember its member if so."""
+        if self._owner_changes is None or not await self._owner_changes.would_be_undone_by(call, self._environment):
+            return False
+        self._skipped.add(call.member)
+        return True
+
     async def _pull(self, call: LeverCall, *, waits: bool) -> None:
-        if self._owner_changes is not None and await self._owner_changes.would_be_undone_by(call, self._environment):
-            self._skipped.add(call.member)
-        elif waits:
+        if await self._skips(call):
+            return
+        if waits:
             await self._environment.pull(call)
         else:
             await pull_without_waiting(self._environment, call)
@@ -162,6 +170,9 @@ class MemberRestorer:
         for name, state in (changed_members or {}).items():
             call = Resume(name) if state.paused else Start(name)
             if name not in targeted and (state.paused or not state.up) and lever_name(call) in levers:
+                with contextlib.suppress(EnvironmentProblem):  # the revert checks again, and reports the error
+                    if await self._skips(call):
+                        continue
                 await self._revert(f"{name} (no active fault)", (name,), (call,))
 
     async def _restart_unready_members(self) -> None:

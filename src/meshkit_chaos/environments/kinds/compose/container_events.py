@@ -69,6 +69,7 @@ class IncidentWatcher:
         self._names: dict[str, str] = {}
         self._remarks: set[tuple[str, str]] = set()
         self._expected: set[str] = set()
+        self._shutting_down: set[str] = set()
         self._since = ""
         self._clock = SystemClock()
         self._own_until: dict[tuple[str, Change], float] = {}
@@ -90,6 +91,7 @@ class IncidentWatcher:
     def expect_exit(self, member: str) -> None:
         """Note that a fault causes a member's next exit."""
         self._expected.add(member)
+        self._shutting_down.discard(member)
 
     def note(self, name: str, text: str) -> None:
         """Add a remark on a container, as the end of a sentence that starts with "it"."""
@@ -119,13 +121,20 @@ class IncidentWatcher:
         listed = await self._containers.listed()
         self._names |= {one.id: name for name, one in listed.items()}
         for name in self._containers.find_unlisted_replicas(listed):
-            self._note_change(name, "started")
+            self._note_outside_change(name, "started")
 
-    def _note_change(self, name: str, change: Change) -> None:
-        """Report a change to a container, unless this run has caused it."""
+    def _is_own(self, name: str, change: Change) -> bool:
+        return self._clock.monotonic_ns() < self._own_until.get((name, change), 0)
+
+    def _note_stop_signal(self, name: str, *, graceful: bool) -> None:
+        """Report a signal from outside. A fault requests a graceful stop only once, so a second request is not its own."""
+        if (graceful and name in self._shutting_down) or not (name in self._expected or self._is_own(name, "stopped")):
+            self._note_outside_change(name, "stopped")
+        elif graceful and name in self._expected:
+            self._shutting_down.add(name)
+
+    def _note_outside_change(self, name: str, change: Change) -> None:
         now = self._clock.monotonic_ns()
-        if (change == "stopped" and name in self._expected) or now < self._own_until.get((name, change), 0):
-            return
         if change == "stopped":
             self.stopped_outside.add(name)
         if (name, change) not in self._reported:
@@ -136,6 +145,7 @@ class IncidentWatcher:
     def _note_start(self, name: str) -> None:
         """Forget a container's earlier stops. Events are ordered, so none of their signals is still to be reported."""
         self.stopped_outside.discard(name)
+        self._shutting_down.discard(name)
         self._reported.discard((name, "stopped"))
         if self._own_until.get((name, "stopped")) != math.inf:
             self._own_until.pop((name, "stopped"), None)
@@ -147,9 +157,12 @@ class IncidentWatcher:
         name = self._names.get(container, attributes["name"])
         incidents = self._incidents[name]
         match event["Action"]:
-            case "kill" | "pause" as action:
-                if container in self._names and (action == "pause" or attributes.get("signal") in _STOP_SIGNALS):
-                    self._note_change(name, "paused" if action == "pause" else "stopped")
+            case "kill":
+                if container in self._names and attributes.get("signal") in _STOP_SIGNALS:
+                    self._note_stop_signal(name, graceful=attributes["signal"] != "9")
+            case "pause":
+                if container in self._names and not self._is_own(name, "paused"):
+                    self._note_outside_change(name, "paused")
             case "oom":
                 incidents.oom_kills += 1
                 self._on_oom(name)
