@@ -28,14 +28,13 @@ from meshkit_chaos.network.member_http_clients import READ_ONLY_REQUEST
 from meshkit_chaos.network.pausable_request_timeout import MemberTimeout, report_tool_failure
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 from meshkit_chaos.slo.json_path import ABSENT, dotted_key_hint, value_at
-from meshkit_chaos.slo.probe import ReadyCheck
+from meshkit_chaos.slo.probe import ReadyCheck, may_be_load_balanced
 
 _MAX_RESPONSE_BYTES: Final = 1024 * 1024
 _CHUNK_BYTES: Final = 65536
 _MAX_QUOTED_BYTES: Final = 4096
 """The amount of a response that is kept. It is shortened further only after secrets have been redacted."""
 _MAX_DETAIL_LENGTH: Final = 160
-_MEMBER_URL: Final = re.compile(r"(\w+://)?\$\{member\.(host|name)\}")
 _QUOTED_NUMBER: Final = re.compile(r"-?[0-9]{1,300}(\.[0-9]{1,300})?", re.ASCII)
 
 
@@ -69,7 +68,7 @@ def reconnect_unless_member(check: Check) -> Check:
 
     A Service or proxy chooses a member for each connection, so a reused connection would hide the outages of the others.
     """
-    if not isinstance(check, HttpCheck) or _MEMBER_URL.match(check.url):
+    if not isinstance(check, HttpCheck) or not may_be_load_balanced(check):
         return check
     if any(name.lower() == "connection" for name in check.headers):
         return check

@@ -17,6 +17,7 @@ from msgspec import structs
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.abort_and_crash_findings import outcome_of
+from meshkit_chaos.judge.chance_recoveries import account_for_chance
 from meshkit_chaos.judge.indicator_series import describe_bad_values, missing_metrics_hint, to_readings
 from meshkit_chaos.judge.injection_windows import find_injections
 from meshkit_chaos.judge.recovery_start_points import (
@@ -181,7 +182,9 @@ def _judge_origin(
             to_readings(points, indicator.band),
             later,
         )
-    if result.verdict == "pass" or objective.flaps == "allowed" or not estimate.measurement.flaps:
+    if result.verdict == "pass":
+        return account_for_chance(result, indicator, readings, window_query)
+    if objective.flaps == "allowed" or not estimate.measurement.flaps:
         return result
     first = estimate_recovery(readings, replace(window_query, flaps_allowed=True))
     return structs.replace(result, sentence=result.sentence + _describe_first_recovery(first, estimate.measurement))

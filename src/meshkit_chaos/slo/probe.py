@@ -15,6 +15,7 @@ PROBE_SERIES: Final = ("probe_success", "probe_duration_seconds", PROBE_VALUE)
 CONNECT_ONLY_HINT: Final = (
     "add `send` and `expect` to the `tcp` check so that the member has to respond, or use an `http` check"
 )
+_MEMBER_ADDRESS: Final = re.compile(r"(\w+://)?\$\{member\.(host|name)\}")
 _BYTE_ESCAPE: Final = re.compile(rb"\\x([0-9a-fA-F]{2})")
 
 
@@ -73,6 +74,12 @@ class WorkloadCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="w
 
     workload: str
     measure: Literal["success", "latency"] = "success"
+
+
+def may_be_load_balanced(check: Check | WorkloadCheck) -> bool:
+    """Return whether a check connects to an address other than its member's, such as that of a Service or proxy."""
+    address = check.url if isinstance(check, HttpCheck) else check.address if isinstance(check, TcpCheck) else None
+    return address is not None and not _MEMBER_ADDRESS.match(address)
 
 
 class Probe(Struct, frozen=True, kw_only=True):
