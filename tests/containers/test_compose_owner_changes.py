@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 import time
 
@@ -168,3 +169,33 @@ def test_a_stop_during_the_targets_shutdown_is_kept(corner: Sandbox, engine: Pri
         wait_for(lambda: not corner.alive(), within=300, what="the watchdog gives up")
         assert engine.inspect("staging-a-1")["State"]["Status"] == "exited"
         assert run_recover(run)[0] == 0
+
+
+@pytest.mark.parametrize(
+    ("fault", "action", "broken"),
+    [("pause", "pause", "b"), ("pause", "stop", "b"), ("pause", "", "b"), ("kill", "", "a"), ("pause", "pause", "")],
+)
+def test_recover_waits_for_a_new_health_check(
+    corner: Sandbox, engine: PrivateEngine, fault: str, action: str, broken: str
+) -> None:
+    """Docker's status is outdated when the rollback ends, and the environment's own readiness check passes."""
+    service = shell_service("true", "healthcheck: {test: [CMD, busybox, test, '!', -e, /sick], interval: 8s, retries: 2}")
+
+    def unhealthy() -> str:
+        return "".join(one for one in "ab" if engine.inspect(f"staging-{one}-1")["State"]["Health"]["Status"] != "healthy")
+
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {service}, b: {service}}}"):
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 60s}}", RECOVERS)
+        wait_for(lambda: not unhealthy(), within=60, what="the first checks pass")
+        run = corner.run("trial")
+        wait_for_event(run, ev.EffectObserved)
+        kill_together(run.process.pid, run.watchdog)
+        run.ended(within=60)
+        if broken:
+            engine.docker("cp", str(corner.folder / "compose.yaml"), f"staging-{broken}-1:/sick")
+        if action:
+            engine.docker(action, "staging-b-1")
+        assert (run_recover(run)[0], unhealthy()) == (3 if broken else 0, broken)
+        shutil.rmtree(run.out)  # without the journal, the answer is the same
+        assert corner.command("recover", "mesh", within=180)[0] == (3 if broken else 0)
+        assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0

@@ -320,7 +320,10 @@ class HasHealthChecks(Protocol):
     """An environment with its own periodic health checks, whose status is outdated after a pause or a restart."""
 
     async def wait_for_health_checks(self) -> None:
-        """Wait a limited time until the members that were healthy before the run have been checked again. Never raises."""
+        """Wait a limited time until the members that were healthy before the run have been checked again. Never raises.
+
+        In a process that did not start the run, this applies to all members.
+        """
         ...
 
 

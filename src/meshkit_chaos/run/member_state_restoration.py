@@ -15,6 +15,7 @@ from typing import Final
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.protocol import (
     Environment,
+    HasHealthChecks,
     RemembersDoubt,
     StartsWithoutWaiting,
     pull_without_waiting,
@@ -214,13 +215,17 @@ class MemberRestorer:
         """
         touched = {member for window in self._windows for member in window.members}
         until = self._clock.monotonic_ns() + ready_timeout_ns(self._description)
-        health_until = 0
+        health_until, health_is_current = 0, False
         if self._has_ended_fault and self._record.started is not None:
             health_until = max(until, self._clock.monotonic_ns() + self._record.started.plan.scenario.rollback.within.ns)
         while True:
             after, differences = await compare_with_fingerprint(
                 self._environment, self._before, ready=self._description.readiness_check_of, touched=touched
             )
+            if not differences and not health_is_current and isinstance(self._environment, HasHealthChecks):
+                await self._environment.wait_for_health_checks()
+                health_is_current = True
+                continue
             now = self._clock.monotonic_ns()
             may_lag = now < health_until and all(one.endswith(SETTING_DIFFERENCE) for one in differences)
             if not differences or not (may_lag or (now < until and await self._find_changed_members() == {})):

@@ -12,7 +12,7 @@ from typing import Final
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
-from meshkit_chaos.environments.protocol import CleansUpOtherRuns
+from meshkit_chaos.environments.protocol import CleansUpOtherRuns, HasHealthChecks
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.run.fault_rollback_verification import describe_not_running, describe_not_serving, run_undo_calls
@@ -25,6 +25,7 @@ from meshkit_chaos.run.rollback_after_crash import (
     mark_recovered,
 )
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
+from meshkit_chaos.slo.probe import ReadyCheck
 
 _MANUAL_REPAIR_HINT: Final = "repair the members by hand, then run recover again"
 _POLL_INTERVAL_S: Final = 0.2
@@ -94,7 +95,7 @@ async def _recover_attached(environment: StandingEnvironment, *, known_dirty: bo
     """
     if still_active := await environment.quiesce():
         return RecoveryResult(acted=False, left=still_active)
-    problems = await _find_problems(environment)
+    problems = await _find_problems(environment, check_health=known_dirty)
     cleaned_up = isinstance(environment, CleansUpOtherRuns) and bool(environment.cleaned_up_after)
     if not problems:
         return RecoveryResult(acted=cleaned_up)
@@ -106,7 +107,7 @@ async def _recover_attached(environment: StandingEnvironment, *, known_dirty: bo
     states = await environment.observe()
     calls = tuple(call for name, state in states.items() if (call := _repair_call(name, state)) and lever_name(call) in levers)
     problem = await run_undo_calls(environment, calls, undo_timeout_ns(environment.state.description))
-    problems = await _find_problems(environment)
+    problems = await _find_problems(environment, check_health=known_dirty)
     return RecoveryResult(
         acted=True, left=(*problems, *((problem,) if problem else ()), _MANUAL_REPAIR_HINT) if problems else ()
     )
@@ -117,12 +118,24 @@ def _repair_call(member: str, state: MemberState) -> LeverCall | None:
     return Resume(member) if state.paused else None if state.up else Start(member)
 
 
-async def _find_problems(environment: StandingEnvironment) -> tuple[str, ...]:
+async def _find_problems(environment: StandingEnvironment, *, check_health: bool) -> tuple[str, ...]:
     """Describe the members that are down, paused or not ready, after giving running members time to become ready."""
     clock = SystemClock()
     until = clock.monotonic_ns() + ready_timeout_ns(environment.state.description)
     while True:
         problems = await describe_not_serving(environment, environment.state.description)
+        if not problems and check_health:
+            problems = await _find_unhealthy(environment)
         if not problems or describe_not_running(await environment.observe()) or clock.monotonic_ns() >= until:
             return problems
         await asyncio.sleep(_POLL_INTERVAL_S)
+
+
+async def _find_unhealthy(environment: StandingEnvironment) -> tuple[str, ...]:
+    """Describe the members that fail the platform's own health checks, once that status is up to date."""
+    if not isinstance(environment, HasHealthChecks):
+        return ()
+    await environment.wait_for_health_checks()
+    timeout = environment.state.description.lever_timeout
+    results = {name: await environment.check(name, ReadyCheck(), timeout) for name in environment.capabilities().members}
+    return tuple(f"{name} is up but not ready: {result.detail}" for name, result in results.items() if not result.ok)

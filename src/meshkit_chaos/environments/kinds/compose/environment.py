@@ -132,7 +132,7 @@ class ComposeEnvironment:
         self._specs = {spec.name: spec for spec in state.members if not spec.once}
         self._server = ""
         self._keeps_outside_stops = False
-        self._were_healthy: list[str] = []
+        self._were_healthy: list[str] | None = None
         self._restarts_before: dict[str, int] = {}
         self._unchecked: list[str] = []
 
@@ -358,7 +358,7 @@ class ComposeEnvironment:
         listed = await (await self._build_membership_client()).membership() if self._description.membership is not None else {}
         found, states = await self.containers.all(), {}
         self._addresses.remember(found)
-        self._unchecked = find_unchecked(found, self._were_healthy)
+        self._unchecked = find_unchecked(found, self._were_healthy or ())
         for name, spec in self._specs.items():
             counts = links.get(name, {})
             limits = self._limits.seen(name, found[name]) if name in found else {}

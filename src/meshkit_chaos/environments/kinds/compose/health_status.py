@@ -42,11 +42,11 @@ def find_unchecked(containers: Mapping[str, Container], names: Collection[str]) 
     ]
 
 
-async def wait_until_checked(containers: ProjectContainers, names: Collection[str], within: Duration) -> None:
-    """Wait until Docker has determined the health of the named containers, or until the time is up."""
+async def wait_until_checked(containers: ProjectContainers, names: Collection[str] | None, within: Duration) -> None:
+    """Wait until Docker has determined the health of the named containers (None: all), or until the time is up."""
     with contextlib.suppress(TimeoutError, EnvironmentProblem):
         async with asyncio.timeout(max(within.seconds, _MIN_TIMEOUT_S)):
-            first = {name: _health(one) for name, one in (await containers.all()).items() if name in names}
+            first = {name: _health(one) for name, one in (await containers.all()).items() if names is None or name in names}
             if pending := [name for name, health in first.items() if _is_undecided(health, health)]:
                 print_progress(f"waiting for Docker's next health check of {', '.join(pending)}")
             while pending:
