@@ -199,3 +199,21 @@ def test_recover_waits_for_a_new_health_check(
         shutil.rmtree(run.out)  # without the journal, the answer is the same
         assert corner.command("recover", "mesh", within=180)[0] == (3 if broken else 0)
         assert corner.command("recover", "mesh", "--accept", within=180)[0] == 0
+
+
+@pytest.mark.parametrize(
+    ("fault", "actions"),
+    [("pause", ""), ("pause", "unpause pause"), ("pause", "unpause pause unpause pause"), ("kill", "start kill")],
+)
+def test_a_briefly_interrupted_fault_gives_no_pass(corner: Sandbox, engine: PrivateEngine, fault: str, actions: str) -> None:
+    """The interruption comes right after the injection, and can fit between two observations."""
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}}}"):
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 6s}}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.EffectObserved)
+        for action in actions.split():
+            engine.docker(action, "staging-a-1")
+        assert (run.ended(within=180) == 0) == (not actions), run.said()
+        assert any(one.outside_at for _, one in run.record().of(ev.ProblemNoted)) == bool(actions)
+        assert corner.command("recover", "mesh", "--wait=2m", within=240)[0] == 0
+        wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")

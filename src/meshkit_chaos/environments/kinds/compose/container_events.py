@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import json
 import math
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal
@@ -25,8 +25,9 @@ from meshkit_chaos.text_formatting import format_count
 _RECONNECT_S: Final = 0.5
 _OWN_REQUEST_NS: Final = 3 * 10**9
 """How long after a request of this run the Engine may report it."""
+_WATCHED: Final = ("die", "kill", "oom", "pause", "start", "unpause")
 _STOP_SIGNALS: Final = frozenset({"2", "3", "9", "15"})
-Change = Literal["stopped", "paused", "started"]
+Change = Literal["stopped", "paused", "resumed", "started"]
 
 
 async def was_signalled_to_stop(engine: DockerEngine, container: Container) -> bool:
@@ -72,21 +73,25 @@ class IncidentWatcher:
         self._shutting_down: set[str] = set()
         self._since = ""
         self._clock = SystemClock()
-        self._own_until: dict[tuple[str, Change], float] = {}
+        self._own_until: dict[str, float] = {}
+        self._own_requests: Counter[tuple[str, str]] = Counter()
         self._reported: set[tuple[str, Change]] = set()
         self.outside_changes: asyncio.Queue[ProblemNoted] = asyncio.Queue()
         self.stopped_outside: set[str] = set()
         """The containers that got a stop signal from outside the run, and have not started since."""
 
     @contextlib.contextmanager
-    def causing(self, change: Change, *names: str) -> Iterator[None]:
-        """Attribute one type of change to these containers during the block to this run."""
-        keys = [(name, change) for name in names]
-        self._own_until |= dict.fromkeys(keys, math.inf)
+    def stopping(self, *names: str) -> Iterator[None]:
+        """Attribute the stop signals that these containers get during the block to this run."""
+        self._own_until |= dict.fromkeys(names, math.inf)
         try:
             yield
         finally:
-            self._own_until |= dict.fromkeys(keys, self._clock.monotonic_ns() + _OWN_REQUEST_NS)
+            self._own_until |= dict.fromkeys(names, self._clock.monotonic_ns() + _OWN_REQUEST_NS)
+
+    def expect_event(self, name: str, action: str) -> None:
+        """Attribute a container's next ``pause`` or ``unpause`` event to this run."""
+        self._own_requests[name, action] += 1
 
     def expect_exit(self, member: str) -> None:
         """Note that a fault causes a member's next exit."""
@@ -107,7 +112,7 @@ class IncidentWatcher:
     async def watch(self) -> None:
         """Count events until cancelled, and reconnect after an outage of the Engine."""
         engine, label = self._containers.engine, f"{PROJECT_LABEL}={self._containers.project}"
-        filters = json.dumps({"type": ["container"], "label": [label], "event": ["die", "kill", "oom", "pause", "start"]})
+        filters = json.dumps({"type": ["container"], "label": [label], "event": _WATCHED})
         while True:
             with contextlib.suppress(EnvironmentProblem, ValueError):
                 self._since = self._since or await fetch_engine_time(engine)
@@ -123,12 +128,19 @@ class IncidentWatcher:
         for name in self._containers.find_unlisted_replicas(listed):
             self._note_outside_change(name, "started")
 
-    def _is_own(self, name: str, change: Change) -> bool:
-        return self._clock.monotonic_ns() < self._own_until.get((name, change), 0)
+    def _is_stopped_by_run(self, name: str) -> bool:
+        return name in self._expected or self._clock.monotonic_ns() < self._own_until.get(name, 0)
+
+    def _note_pause_event(self, name: str, action: str) -> None:
+        """Report a pause or resume that this run has not requested. Docker also resumes a container in order to stop it."""
+        if self._own_requests[name, action]:
+            self._own_requests[name, action] -= 1
+        elif action == "pause" or not self._is_stopped_by_run(name):
+            self._note_outside_change(name, "paused" if action == "pause" else "resumed")
 
     def _note_stop_signal(self, name: str, *, graceful: bool) -> None:
         """Report a signal from outside. A fault requests a graceful stop only once, so a second request is not its own."""
-        if (graceful and name in self._shutting_down) or not (name in self._expected or self._is_own(name, "stopped")):
+        if (graceful and name in self._shutting_down) or not self._is_stopped_by_run(name):
             self._note_outside_change(name, "stopped")
         elif graceful and name in self._expected:
             self._shutting_down.add(name)
@@ -147,8 +159,8 @@ class IncidentWatcher:
         self.stopped_outside.discard(name)
         self._shutting_down.discard(name)
         self._reported.discard((name, "stopped"))
-        if self._own_until.get((name, "stopped")) != math.inf:
-            self._own_until.pop((name, "stopped"), None)
+        if self._own_until.get(name) != math.inf:
+            self._own_until.pop(name, None)
 
     async def _count(self, event: Mapping[str, Any]) -> None:
         container, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
@@ -160,9 +172,9 @@ class IncidentWatcher:
             case "kill":
                 if container in self._names and attributes.get("signal") in _STOP_SIGNALS:
                     self._note_stop_signal(name, graceful=attributes["signal"] != "9")
-            case "pause":
-                if container in self._names and not self._is_own(name, "paused"):
-                    self._note_outside_change(name, "paused")
+            case "pause" | "unpause" as action:
+                if container in self._names:
+                    self._note_pause_event(name, action)
             case "oom":
                 incidents.oom_kills += 1
                 self._on_oom(name)

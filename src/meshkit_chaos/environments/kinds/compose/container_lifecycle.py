@@ -128,12 +128,14 @@ class ContainerLifecycle:
         self._containers.forget_listing()
         return True
 
-    async def pause(self, member: str) -> None:
+    async def pause(self, member: str, announce: Callable[[str, str], None]) -> None:
         if (container := await self._containers.find(member)) is not None and container.up and not container.paused:
+            announce(member, "pause")
             await self._engine.request("POST", f"{container.path}/pause", allow=GONE_OR_BUSY)
 
-    async def resume(self, member: str) -> None:
+    async def resume(self, member: str, announce: Callable[[str, str], None]) -> None:
         if (container := await self._containers.find(member)) is not None and container.paused:
+            announce(member, "unpause")
             await self._engine.request("POST", f"{container.path}/unpause", allow=GONE_OR_BUSY)
 
     async def start(self, member: str) -> None:

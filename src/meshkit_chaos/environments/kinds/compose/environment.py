@@ -235,10 +235,12 @@ class ComposeEnvironment:
         if isinstance(call, Kill | Stop | Leave):
             self._incidents.expect_exit(spec.name)
         match call:
-            case Kill() | Stop() | Pause():
+            case Kill() | Stop():
                 await self._stop(call)
+            case Pause():
+                await self._lifecycle.pause(spec.name, self._incidents.expect_event)
             case Resume():
-                await self._lifecycle.resume(spec.name)
+                await self._lifecycle.resume(spec.name, self._incidents.expect_event)
             case Start():
                 await self._start(spec)
                 await self._wait_until_ready(spec.name)
@@ -255,20 +257,20 @@ class ComposeEnvironment:
             self._incidents.note(name, "kept its blocked port open to probes and workloads, which run outside the project")
         await self._links.shape(calls)
 
-    async def _stop(self, call: Kill | Stop | Pause) -> None:
-        """Drain the member if the call requests it, then kill, stop or pause its container."""
+    async def _stop(self, call: Kill | Stop) -> None:
+        """Drain the member if the call requests it, then kill or stop its container."""
         if isinstance(call, Stop) and call.drain and (await self.containers.require(call.member)).up:
             await drain(call.member, self._description.drain, self.check)
-        with self._incidents.causing("paused" if isinstance(call, Pause) else "stopped", call.member):
+        with self._incidents.stopping(call.member):
             if isinstance(call, Stop):
                 within = self._description.stop_within if self._settings.fixed_stop_timeout else None
                 await self._lifecycle.stop(call.member, within)
             else:
-                await (self._lifecycle.kill if isinstance(call, Kill) else self._lifecycle.pause)(call.member)
+                await self._lifecycle.kill(call.member)
 
     async def _stop_or_kill(self, member: str) -> None:
         if member not in self._incidents.stopped_outside:
-            with self._incidents.causing("stopped", member):
+            with self._incidents.stopping(member):
                 await self._lifecycle.stop_or_kill(member)
 
     async def start_without_waiting(self, member: str) -> None:

@@ -86,7 +86,7 @@ class MemberStarter:
         sidecars = {name: one for name, one in detached.items() if not await self._was_stopped_by_owner(name, one)}
         for name in sidecars:
             self.incidents.note(name, f"shares a namespace with {member}, so the run restarted it")
-        with self.incidents.causing("stopped", *sidecars):
+        with self.incidents.stopping(*sidecars):
             await asyncio.gather(
                 *(self.lifecycle.restart(name, one, gracefully=self.persistent) for name, one in sidecars.items())
             )
