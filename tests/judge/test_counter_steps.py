@@ -99,3 +99,25 @@ def test_a_doubtful_increase_belongs_to_the_time_in_which_the_member_ran(during:
     series = {"errors_total": lambda member, _: 1}
     run = BackInOneRound(objectives=(stay,), indicators=(ERRORS,), series=series, verify=(), every=460 * MS)
     assert judge_stay(run.record(), stay, ERRORS).verdict == verdict
+
+
+class SlowInjection(SyntheticRun):
+    """The injection takes a second, and m1 responds for most of it."""
+
+    def events(self) -> list:
+        return [(at + S if 3 * S < at < 4 * S else at, event) for at, event in super().events()]
+
+    def _silent(self, member: str, at: int) -> str:
+        return super()._silent(member, at) if at > 3_800 * MS else ""
+
+
+@pytest.mark.parametrize(("fault", "before", "after"), [("kill", 3, 1), ("kill", 1, 1), ("kill", 1, 2), ("pause", 1, 2)])
+@pytest.mark.parametrize(("elsewhere", "verdict"), [(0, "pass"), (1, "fail")])
+def test_a_member_that_was_scraped_during_the_injection_counts_nothing_in_the_hold(
+    fault: str, before: int, after: int, elsewhere: int, verdict: str
+) -> None:
+    """Only an increase on a member that ran during the hold counts."""
+    stay = Objective(id="quiet", form="stay", indicator="errors", during="hold")
+    series = {"errors_total": lambda member, at: ((before, after) if member == "m1" else (0, elsewhere))[at > 5 * S]}
+    run = SlowInjection(objectives=(stay,), indicators=(ERRORS,), series=series, verify=(), fault=fault)
+    assert judge_stay(run.record(), stay, ERRORS).verdict == verdict

@@ -226,10 +226,12 @@ def _counting_periods(member: str, since: int, until: int, windows: tuple[FaultW
     does one that may have kept its counter across a restart (``counter_kept``).
     """
     for window in windows:
-        if member not in window.members or not window.silences or not since <= window.intended <= until:
+        if member not in window.members or not window.silences or window.intended > until:
+            continue
+        if since > (window.acted or window.intended):  # a member can still be scraped while a slow injection is under way
             continue
         if window.starts:
-            return ((since if counter_kept else window.intended, until),)
+            return ((since if counter_kept else max(since, window.intended), until),)
         back = window.revert_intended
         if _always_stops_members(window) and back is not None and back <= until:
             replaced = not counter_kept and member in restarted_during((window,), since, until)
