@@ -217,3 +217,26 @@ def test_a_briefly_interrupted_fault_gives_no_pass(corner: Sandbox, engine: Priv
         assert any(one.outside_at for _, one in run.record().of(ev.ProblemNoted)) == bool(actions)
         assert corner.command("recover", "mesh", "--wait=2m", within=240)[0] == 0
         wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")
+
+
+@pytest.mark.parametrize("command", ["pause a", "pause b", "kill a", "kill other", ""])
+def test_a_change_after_the_verification_is_not_clean(corner: Sandbox, engine: PrivateEngine, command: str) -> None:
+    """A slow probe keeps the run going after its verification. The owner's change is reported and kept."""
+    member = shell_service("(busybox nc -ll -p 8081 -e busybox sleep 5 &)")
+    services = f"services: {{a: {member}, b: {member}, other: {IDLE}}}"
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), services):
+        slow = "  slow: {probe: {http: {url: 'http://${member.host}:8081/'}, timeout: 4s, every: 1s}, good: '== 0'}"
+        step, objectives = "{fault: pause, target: {names: [a]}, hold: 4s}", f"{RECOVERS}, {{stay: slow, during: hold}}"
+        write_scenario(corner.folder, step, objectives, more=slow)
+        run = corner.run("trial")
+        wait_for_event(run, ev.EnvironmentVerified)
+        if command:
+            action, service = command.split()
+            engine.docker(action, f"staging-{service}-1")
+        assert run.ended(within=180) == (3 if command else 0), run.said()
+        assert [one.clean for _, one in run.record().of(ev.EnvironmentVerified)][:2] == ([True, False] if command else [True])
+        if command:
+            assert engine.inspect(f"staging-{service}-1")["State"]["Status"] != "running"
+            engine.docker("unpause" if action == "pause" else "start", f"staging-{service}-1")
+        assert corner.command("recover", "mesh", "--wait=2m", within=240)[0] == 0
+        wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")

@@ -106,6 +106,7 @@ class Engine:
         self._deaths: DeathDetector | None = None
         self._pending_intents: dict[str, tuple[str, ...]] = {}
         self._journal_error = ""
+        self._verified_clean = False
         self._outcome: ev.Outcome | None = None
 
     async def run(self) -> ev.Outcome:
@@ -403,7 +404,20 @@ class Engine:
             differences = await describe_crash_loops(self._environment, self._deaths.dead if self._deaths else ())
         if not self._state.deploys and not differences:
             await self._note_lasting_effects()
+        self._verified_clean = not differences
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
+
+    async def _verify_again(self) -> None:
+        """Withdraw a clean verification if a member has changed since, during the last probes or the workloads' final read."""
+        until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
+        after, differences = await compare_with_fingerprint(self._environment, self._before)
+        if after is None:  # a failed observation is no evidence against the verification
+            return
+        while differences and self._clock.monotonic_ns() < until and not self._state.abort:
+            await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
+            _, differences = await self._compare_with_fingerprint()
+        if differences:
+            self._append(ev.EnvironmentVerified(clean=False, differences=differences), sync=True)
 
     async def _note_lasting_effects(self) -> None:
         """Report how a persistent system still differs from before, although its faults are rolled back."""
@@ -479,6 +493,8 @@ class Engine:
     async def _finish(self, outcome: ev.Outcome) -> None:
         """Stop sampling, record any leaked secrets, and write the journal's final entry."""
         await self._stop_measuring()
+        if self._verified_clean and not self._state.deploys:
+            await self._verify_again()
         await asyncio.sleep(_SIGNAL_GRACE_S)  # handle a signal that arrived while the teardown blocked this thread
         for leaked in self._find_leaks():
             self._append(leaked)
