@@ -152,3 +152,17 @@ def test_a_share_is_of_the_planned_phase_if_the_run_is_cut_short(cut_at: int, al
     events = [*(one for one in run.events() if one[0] < cut_at * S), *((cut_at * S, event) for event in end)]
     record = replace(run.record(), entries=to_entries(events))
     assert next(one for one in judge(record).findings if one.id == objective.id).verdict == verdict
+
+
+@pytest.mark.parametrize(("tolerate", "verdict"), [("500ms", "fail"), ("1s", "inconclusive"), ("2s", "pass")])
+def test_the_hint_gives_the_length_of_a_borderline_outage(tolerate: str, verdict: str) -> None:
+    """The outage lasts one second, and is sampled every 200 ms."""
+    finding = evaluate_stay(bad_between(4 * S, 5 * S), structs.replace(STAY, tolerate=Duration.parse(tolerate)))
+    assert (finding.verdict, "0.796–1.2" in finding.hint) == (verdict, verdict == "inconclusive")
+
+
+def test_a_failure_reports_the_unknown_time() -> None:
+    """Missing samples split one outage of three seconds, so the bad time alone would understate it."""
+    finding = evaluate_stay(bad_between(3_400 * MS, 6_400 * MS), STAY, dropped=lambda at: 4_400 * MS < at < 5_400 * MS)
+    assert finding.verdict == "fail"
+    assert "unknown for 1 s" in finding.sentence

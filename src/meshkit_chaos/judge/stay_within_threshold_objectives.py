@@ -192,6 +192,8 @@ def judge_stay_over(
         record, objective, indicator, verdict=verdict, share=share, tolerated=tolerated, points=within, spans=spans
     )
     if kind == "state":
+        if verdict == "inconclusive" and (hint := _describe_borderline_outage(outages, spans, tolerance)):
+            result = structs.replace(result, hint=f"{hint}; {result.hint}")
         count = sum(bool(_total_overlap(one.start, one.end, spans)) for one in outages.bad)
         result = account_for_flapping(result, record, objective, indicator, outages=count, tolerated_ns=tolerated[1])
         result = account_for_short_hold(result, objective, tolerated_ns=tolerated[1])
@@ -199,6 +201,17 @@ def judge_stay_over(
     return (
         _downgrade_if_stale(result, record, objective, within, tolerance) if verdict == "pass" and kind == "state" else result
     )
+
+
+def _describe_borderline_outage(outages: _Outages, spans: Sequence[PhaseSpan], tolerance: Tolerance) -> str:
+    """Describe the whole length of the first outage that may or may not exceed ``tolerate``, or return an empty string."""
+    for one in outages.bad if tolerance.given else ():
+        undecided = tolerance.is_possibly_exceeded(one) and not tolerance.is_certainly_exceeded(one)
+        bounded = one in outages.doubtful and not one.unfinished  # it has a good sample on both sides
+        if undecided and bounded and _total_overlap(*one.most, spans):
+            least = (one.least[1] - one.least[0]) // _MS * _MS
+            return f"one outage lasted {format_interval(least, one.most[1] - one.most[0])}, which may exceed `tolerate`"
+    return ""
 
 
 def _downgrade_if_stale(
@@ -534,11 +547,11 @@ def _build_stay_finding(
             longest = f", as part of a longer outage that extended beyond {during}"
         if longest and share.least < _MS and not share.unknown:  # a range from zero would read as undecided
             longest += "; at least one sample was certainly bad"
-        if verdict == "inconclusive" and share.unknown and share.most:
+        if verdict != "pass" and share.unknown and share.most:
             unknown += f", so possibly bad for up to {format_duration(min(share.most, share.observed))}"
         sentence = {
             "pass": f"{name} stayed good: {bad} {allowed}{unknown}",
-            "fail": f"{name} did not stay good: {bad} {allowed}{longest}",
+            "fail": f"{name} did not stay good: {bad} {allowed}{longest}{unknown}",
         }.get(verdict, f"it is not known whether {name} stayed good: {bad}{unknown} {allowed}")
     reasons = describe_unknown_reasons(tuple(points), (spans[0].start, spans[-1].end))
     hints = [values] if verdict == "fail" and (values := describe_bad_values(points, indicator)) else []
