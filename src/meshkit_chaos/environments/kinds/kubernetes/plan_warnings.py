@@ -226,7 +226,7 @@ async def _warn_about_budgets(api: KubeApi, mesh: KubernetesSettings, pods: Mapp
         allowed = dig(budget, "status.disruptionsAllowed", 0)
         label = f"the disruption budget {name_of(budget)} allows {allowed or 'no'} eviction{'s' if allowed > 1 else ''}"
         if mesh.stop_by != "eviction":
-            warnings.append(f"{label}, but only `stop_by: eviction` and drain-node respect it")
+            warnings.append(f"{label}; that limits drain-node and `stop_by: eviction`, but not kill or a plain stop")
         elif not allowed:
             warnings.append(f"{label}, so no member can be stopped")
     return warnings
