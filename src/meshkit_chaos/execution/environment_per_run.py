@@ -40,6 +40,7 @@ from meshkit_chaos.execution.prometheus_grafana_setup import build_grafana_annot
 from meshkit_chaos.execution.report_file_writer import preload_report_template
 from meshkit_chaos.metric_collection.grafana_annotations import Annotator
 from meshkit_chaos.metric_collection.machine_load import LocalMachine, MachineSource
+from meshkit_chaos.metric_collection.overlapping_pods import HasOverlappingPods
 from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
 from meshkit_chaos.network.member_http_clients import require_usable_certificates
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
@@ -154,6 +155,7 @@ def build_sampler(
         annotator=annotator,
         machine=machine,
         measure_workload=workloads.measure if workloads else None,
+        overlaps=environment if isinstance(environment, HasOverlappingPods) else None,
     )
 
 

@@ -27,6 +27,7 @@ from meshkit_chaos.indicators.incomplete_probe_evaluation import (
     value_despite_missing_results,
 )
 from meshkit_chaos.indicators.increase_and_quantile_corrections import assess_with_corrections, may_need_corrections
+from meshkit_chaos.indicators.overlapping_pod_evaluation import OverlapEvaluator
 from meshkit_chaos.indicators.range_query_sample_gaps import RangeGaps, find_lookbacks
 from meshkit_chaos.indicators.recording_rule_age import RuleAge
 from meshkit_chaos.indicators.sample_age import SampleAge
@@ -188,12 +189,22 @@ class _RoundEvaluator:
         timed = PROBE_DURATION in evaluator.query.metric_names
         self._durations = DurationBounds(indicator, evaluator.settings) if timed else None
         self._since = first.start
+        self._overlap = OverlapEvaluator(indicator, evaluator)
 
     def at(self, storage: Storage, a_round: Round, facts: JournalFacts) -> IndicatorPoint | None:
         """Return the indicator's good, bad or unknown result for a scrape or probe round.
 
         The result's start is the earliest time that its values can be from. Return None for a counter's first round.
         """
+        point = self._evaluate_members(storage, a_round, facts)
+        members_only = Assessment(point.state, point.value) if point else Assessment("unknown")
+        if (corrected := self._overlap.correct(storage, a_round, members_only)) is None or point is None:
+            return point
+        counted = self._counters is not None and corrected.state == "bad"
+        rose = ((point.start, point.end),) if counted else ()
+        return replace(point, state=corrected.state, value=corrected.value, reason=corrected.reason, rose=rose)
+
+    def _evaluate_members(self, storage: Storage, a_round: Round, facts: JournalFacts) -> IndicatorPoint | None:
         oldest, too_old = self._sample_age.find_oldest(storage, a_round, facts)
         before, self._since = self._since, min(oldest, self._rule_age.since(storage, a_round, facts))
         if too_old := too_old or self._rule_age.find_doubt(storage, a_round, facts):

@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from msgspec import Struct
+from msgspec import UNSET, Struct
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.indicators.incomplete_probe_evaluation import (
@@ -25,6 +25,7 @@ from meshkit_chaos.indicators.incomplete_probe_evaluation import (
     PROBE_LEAST_DURATION,
     PROBE_MOST_DURATION,
 )
+from meshkit_chaos.metric_collection.overlapping_pods import HasOverlappingPods, OverlapRound
 from meshkit_chaos.metric_collection.rate_limit_detection import RateLimitDetector
 from meshkit_chaos.metric_collection.scraper import OnRound
 from meshkit_chaos.metric_collection.ticker import Ticker
@@ -76,7 +77,11 @@ class _PendingRound:
     tick: int
     start: int
     end: int
+    overlap: OverlapRound | None
     results: dict[str, _TimedResult] = field(default_factory=dict)
+
+    def is_complete(self, members: int) -> bool:
+        return len(self.results) == members and (self.overlap is None or self.overlap.complete)
 
 
 class Prober:
@@ -96,6 +101,7 @@ class Prober:
         on_round: OnRound,
         max_outstanding: int | None = None,
         timed: bool = False,
+        overlaps: HasOverlappingPods | None = None,
     ) -> None:
         if max_outstanding is None:  # enough for a member that hangs
             max_outstanding = 2 * _MAX_ACCELERATED_CHECKS + probe.timeout.ns // max(1, probe.every.ns)
@@ -112,6 +118,7 @@ class Prober:
         self._running: dict[str, set[asyncio.Task[CheckResult]]] = {member: set() for member in self._members}
         self._pending: deque[_PendingRound] = deque()
         self._accelerated, self._last_duration, self._timed = False, 0, timed
+        self._overlaps = overlaps
         self._preparation = 0
         """The recent time to set up one round's connections, in ns. A faster rate would overload a port-forward's servers."""
         self._rate_limit = RateLimitDetector()
@@ -155,10 +162,12 @@ class Prober:
             async with asyncio.TaskGroup() as group:
                 while (tick := await self._ticker.next()) is not None:
                     start = max(tick, self._clock.monotonic_ns())
-                    pending = _PendingRound(tick, start, start)
+                    pending = _PendingRound(tick, start, start, OverlapRound(self._overlaps) if self._overlaps else None)
                     self._pending.append(pending)
                     for member in self._members:
                         group.create_task(self._collect_result(pending, member))
+                    if pending.overlap and not pending.overlap.complete:
+                        group.create_task(self._collect_overlap(pending, pending.overlap))
         finally:
             for task in [task for running in self._running.values() for task in running]:
                 task.cancel()
@@ -166,8 +175,21 @@ class Prober:
     async def _collect_result(self, pending: _PendingRound, member: str) -> None:
         """Check a member for a pending round, then emit the rounds that are complete, in order."""
         pending.results[member] = await self._run_timed_check(member)
-        pending.end = max(pending.end, self._clock.monotonic_ns())
-        while self._pending and len(self._pending[0].results) == len(self._members):
+        self._emit_complete_rounds(pending)
+
+    async def _collect_overlap(self, pending: _PendingRound, overlap: OverlapRound) -> None:
+        """Check the pods that are starting or terminating. They need not respond, so only a success is a sample."""
+
+        async def sample(member: str) -> tuple[list[Sample], str]:
+            timed = await self._run_timed_check(member) if member in self._members else _TimedResult()
+            return self._build_samples(member, timed, any_succeeded=True) if timed.result.ok else [], timed.doubt
+
+        await overlap.collect(sample)
+        self._emit_complete_rounds(pending)
+
+    def _emit_complete_rounds(self, updated: _PendingRound) -> None:
+        updated.end = max(updated.end, self._clock.monotonic_ns())
+        while self._pending and self._pending[0].is_complete(len(self._members)):
             self._emit_round(self._pending.popleft())
 
     async def _run_timed_check(self, member: str) -> _TimedResult:
@@ -243,6 +265,7 @@ class Prober:
                 failed=unreliable,
                 received={member: timed.result.detail for member, timed in known.items() if not timed.result.ok},
                 stalled=round(max(timed.stalled for timed in results.values()) * 1e9),
+                overlapping=pending.overlap.result() if pending.overlap else UNSET,
             ),
             {member: self._build_samples(member, timed, any_succeeded=any_succeeded) for member, timed in known.items()},
         )

@@ -24,6 +24,7 @@ from meshkit_chaos.metric_collection.machine_load import MachineSampler, Machine
 from meshkit_chaos.metric_collection.metrics_page_fetcher import create_scrape_client
 from meshkit_chaos.metric_collection.metrics_server_connection import ServerConnection
 from meshkit_chaos.metric_collection.metrics_server_poller import ExternalSource
+from meshkit_chaos.metric_collection.overlapping_pods import HasOverlappingPods
 from meshkit_chaos.metric_collection.prober import Prober, RunCheck
 from meshkit_chaos.metric_collection.scraper import SCRAPE, Scraper
 from meshkit_chaos.promql import Query, parse, referenced_names
@@ -51,6 +52,13 @@ def _select_check_runner(probe: Probe, check: RunCheck, check_from: Callable[[st
     if check_from is None:
         raise ValueError(f"the probe {probe.name!r} is asked from {probe.asked_from!r}; expected a function that can")
     return check_from(probe.asked_from)
+
+
+def _counts_second_pods(probe: Probe, queries: Mapping[str, Query]) -> bool:
+    """Return whether a probe addresses single pods, and another successful pod could change a query's result."""
+    readers = {text for text, query in queries.items() if probe.name in find_query_sources(query, [probe.name])}
+    needs_all = readers == {f'min(probe_success{{probe="{probe.name}"}})'}
+    return not needs_all and any(placeholder in repr(probe.check) for placeholder in ("${member.host}", "${member.pod}"))
 
 
 class Sampler:
@@ -81,8 +89,9 @@ class Sampler:
         check_from: Callable[[str], RunCheck] | None = None,
         check_for: Callable[[Probe], RunCheck] | None = None,
         measure_workload: Callable[[Probe], Awaitable[CheckResult]] | None = None,
+        overlaps: HasOverlappingPods | None = None,
     ) -> None:
-        self.recorder = Recorder()
+        self.recorder, self._overlaps = Recorder(), overlaps
         self._clock, self._client, self._targets, self._tls = clock, client, targets, tls
         self._every, self._timeout = every, min(timeout, every)
         self._queries = {text: parse(text) for text in dict.fromkeys(indicator.query for indicator in indicators)}
@@ -101,6 +110,7 @@ class Sampler:
                 clock=clock,
                 on_round=self._on_round,
                 timed=any(PROBE_DURATION in query.metric_names for query in self._queries.values()),
+                overlaps=overlaps if _counts_second_pods(probe, self._queries) else None,
             )
             for probe in probes
         ]
@@ -202,6 +212,7 @@ class Sampler:
             client=client,
             clock=self._clock,
             on_round=self._on_round,
+            overlaps=self._overlaps,
         )
 
     def _on_round(self, round_: Round, samples: MemberSamples) -> None:

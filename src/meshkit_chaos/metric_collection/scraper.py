@@ -10,15 +10,17 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Final
 
 import httpx2
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.indicators.scrape_completeness_checks import format_by_cause
 from meshkit_chaos.metric_collection.exposition_parser import MAX_PAGE_BYTES, MetricFilter, ParsedPage, parse_page
 from meshkit_chaos.metric_collection.metrics_page_fetcher import MetricsPage, ScrapeFailure, fetch_page
+from meshkit_chaos.metric_collection.overlapping_pods import HasOverlappingPods, OverlapRound
 from meshkit_chaos.metric_collection.target_labels import add_target_labels, label_scraped_samples
 from meshkit_chaos.metric_collection.ticker import Ticker
 from meshkit_chaos.promql.exporter_timestamp_storage import age_labels
@@ -45,12 +47,13 @@ class Scraper:
         clock: Clock,
         on_round: OnRound,
         max_page_bytes: int = MAX_PAGE_BYTES,
+        overlaps: HasOverlappingPods | None = None,
     ) -> None:
         if not Duration(0) < timeout <= every:
             raise ValueError(f"a scrape's timeout is {timeout}; expected more than 0s and at most its interval, {every}")
         self._targets, self._wanted, self._client = targets, wanted, client
         self._timeout, self._max_page_bytes = timeout, max_page_bytes
-        self._clock, self._on_round = clock, on_round
+        self._clock, self._on_round, self._overlaps = clock, on_round, overlaps
         # The deadline is tick + timeout, so rounds never overlap. A late start shortens the time left. With less than half
         # left, a timeout would be the runner's fault and not the member's, so the round is skipped.
         self._ticker = Ticker(every=every, grace=Duration(timeout.ns // 2), clock=clock)
@@ -74,7 +77,11 @@ class Scraper:
         start = max(tick, self._clock.monotonic_ns())
         within = Duration(tick + self._timeout.ns - start)
         targets = dict(self._targets)
-        pages = await asyncio.gather(*(self._fetch(url, within=within, start=start) for url in targets.values()))
+        overlap = OverlapRound(self._overlaps) if self._overlaps else None
+        fetching = asyncio.gather(*(self._fetch(url, within=within, start=start) for url in targets.values()))
+        if overlap:
+            await asyncio.gather(fetching, overlap.collect(partial(self._scrape_second_pod, within=within, start=start)))
+        pages = await fetching
         end = max(start, self._clock.monotonic_ns())
         failed: dict[str, str] = {}
         samples: dict[str, list[Sample]] = {}
@@ -102,7 +109,19 @@ class Scraper:
             doubt=format_by_cause(runner_failures, "no result for {members}: {cause}"),
             stalled=max((page.delay for page in pages if isinstance(page, MetricsPage)), default=0),
             took=max((page.took for page in pages if isinstance(page, MetricsPage)), default=0),
+            overlapping=overlap.result() if overlap else UNSET,
         ), samples
+
+    async def _scrape_second_pod(self, member: str, *, within: Duration, start: int) -> tuple[list[Sample], str]:
+        """Scrape a pod that is starting or terminating. It need not respond, so it gets no ``up`` sample."""
+        if member not in self._targets:
+            return [], ""
+        page = await self._fetch(self._targets[member], within=within, start=start)
+        if isinstance(page, ScrapeFailure):
+            return [], page.cause if page.instrument else ""
+        if isinstance(found := self._parse_or_explain(page, member), str):
+            return [], found
+        return [(add_target_labels(labels, member), value) for labels, value in found.samples], ""
 
     async def _fetch(self, url: str, *, within: Duration, start: int) -> MetricsPage | ScrapeFailure:
         """Fetch one metrics page. Its ``delay`` includes the time since the ``start`` of the round."""

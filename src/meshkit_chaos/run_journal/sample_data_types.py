@@ -10,9 +10,23 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
-from meshkit_chaos.promql.series_and_storage_types import Series
+from meshkit_chaos.promql.series_and_storage_types import Labels, Series
+
+
+class OverlappingPod(Struct, frozen=True, kw_only=True):
+    """A second pod that runs for a member during its replacement, and the pod's samples in one round.
+
+    An ``outgoing`` pod was the member before. Any other is about to become the member. ``samples`` have the member's labels,
+    and are empty if the pod did not respond. ``doubt`` is why the tool could not sample the pod.
+    """
+
+    name: str
+    member: str
+    outgoing: bool
+    samples: tuple[tuple[Labels, float], ...] = ()
+    doubt: str = ""
 
 
 class Round(Struct, frozen=True, kw_only=True):
@@ -38,6 +52,7 @@ class Round(Struct, frozen=True, kw_only=True):
     received: dict[str, str] = {}
     stalled: int = 0
     took: int = 0
+    overlapping: tuple[OverlappingPod, ...] | UnsetType = UNSET
 
 
 @dataclass(frozen=True, slots=True)

@@ -26,7 +26,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import require_memory_for_helpers
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods, redirect_requests
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
 from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import load_pinned_context, resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_problems
@@ -73,6 +73,7 @@ from meshkit_chaos.plan import Capabilities, Placement, Plan, candidates_of, cap
 from meshkit_chaos.plan.member_placement import matches_placement
 from meshkit_chaos.plan.step_compiler import fault_steps
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
+from meshkit_chaos.run_journal.sample_data_types import OverlappingPod
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.workload import Workload
@@ -426,6 +427,12 @@ class KubernetesEnvironment:
 
     def take_incidents(self) -> list[ProblemNoted]:
         return self.scope.incidents.take()
+
+    def overlapping_pods(self) -> tuple[OverlappingPod, ...]:
+        return self.scope.pods.overlapping
+
+    def redirect_to(self, pod: OverlappingPod) -> contextlib.AbstractContextManager[None]:
+        return redirect_requests(pod)
 
     def scrape_targets(self) -> dict[str, str]:
         return {member: spec.metrics for member, spec in self._specs.items() if spec.metrics}

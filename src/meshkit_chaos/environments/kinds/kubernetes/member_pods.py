@@ -9,7 +9,8 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -19,6 +20,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, WORKLOADS, KubeObject, dig, name_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import MemberState
+from meshkit_chaos.run_journal.sample_data_types import OverlappingPod
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings, MemberGroup
 
 DOWN: Final = MemberState(up=False, paused=False)
@@ -26,6 +28,7 @@ HELD_SUFFIX: Final = "#held-by-meshkit-chaos"
 """Makes an image name invalid, so that the kubelet neither starts the container nor contacts a registry."""
 SIGKILL_EXIT_CODE: Final = 137
 _SLOTS_FILE: Final = "slots.json"
+_REDIRECT: Final[ContextVar[OverlappingPod | None]] = ContextVar("redirect", default=None)
 _OPERATORS: Final = {
     "In": "{key} in ({values})",
     "NotIn": "{key} notin ({values})",
@@ -181,12 +184,25 @@ class WorkloadPods:
         """When each pod was first seen running, by uid. A Deployment's new pod can run long before it becomes a member."""
         self.grown: set[str] = set()
         """The workloads that were seen with more pods than members."""
+        self._overlaps: dict[OverlappingPod, MemberPod] = {}
+        self._current_overlaps: dict[str, list[OverlappingPod]] = {}
+        self._former_slots: dict[str, str] = {}
         self._api, self._mesh = api, mesh
         self._file = folder / _SLOTS_FILE if folder is not None else None
         self._workloads: dict[str, KubeObject] = {}
         self._slots: dict[str, str] = {}
         with contextlib.suppress(OSError, ValueError):
             self._slots = json.loads(self._file.read_bytes()) if self._file is not None else {}
+
+    @property
+    def overlapping(self) -> tuple[OverlappingPod, ...]:
+        """The pods of Deployments that run beside the member that they replace, or that has replaced them."""
+        return tuple(pod for pods in self._current_overlaps.values() for pod in pods)
+
+    def addressed(self, member: str) -> MemberPod | None:
+        """Return the pod that the current task's requests to a member go to."""
+        other = _REDIRECT.get()
+        return self._overlaps[other] if other is not None and other.member == member else self.last.get(member)
 
     async def fetch_workload(self, group: MemberGroup | None = None) -> KubeObject | None:
         """Fetch a StatefulSet or Deployment, by default the first one. Return None if it does not exist."""
@@ -247,6 +263,7 @@ class WorkloadPods:
         else:
             names = assign_slots(slots, self._slots, pods)
             self._save_slots({slot: name for slot, name in self._slots.items() if slot not in slots} | names)
+            self._track_overlaps(groups, names, pods)
         for pod in (pod for pod in pods.values() if dig(pod.raw, "status.phase") == "Running"):
             self.seen_running.setdefault(pod.uid, SystemClock().monotonic_ns())
         if sum(pod.has_network for pod in pods.values()) > len(slots):
@@ -260,12 +277,39 @@ class WorkloadPods:
         self.last = {member: found[member] for member in self.members if member in found}
         return self.last
 
+    def _track_overlaps(self, groups: Sequence[MemberGroup], names: Mapping[str, str], pods: Mapping[str, MemberPod]) -> None:
+        """Pair each unassigned pod of a Deployment with the slot that it had, or with one whose pod is terminating."""
+        self._former_slots |= {name: slot for slot, name in names.items()}
+        others = sorted(pods.keys() - names.values())
+        leaving = (slot for slot, name in names.items() if pods[name].terminating)
+        slots = dict(zip((name for name in others if pods[name].has_network), leaving, strict=False))
+        slots |= {name: self._former_slots[name] for name in others if name in self._former_slots}
+        found = {}
+        for group in groups:
+            members = dict(zip(groups[0].members, group.members, strict=True))
+            for name, slot in slots.items():
+                pod = MemberPod(pods[name].raw, group.container or default_container(self._workloads[group.label]))
+                if pod.running and pod.address:
+                    found[OverlappingPod(name=name, member=members[slot], outgoing=name in self._former_slots)] = pod
+        self._overlaps |= found  # a request may still be about to start for an earlier one
+        self._current_overlaps[groups[0].label] = list(found)
+
     def _save_slots(self, slots: dict[str, str]) -> None:
         """Remember which pod name belongs to each member, and save that assignment to disk if it changed."""
         if slots != self._slots and self._file is not None:
             with contextlib.suppress(OSError):  # faults are labelled by member, so a revert works without it
                 self._file.write_text(json.dumps(slots), encoding="utf-8")
         self._slots = slots
+
+
+@contextlib.contextmanager
+def redirect_requests(pod: OverlappingPod) -> Iterator[None]:
+    """Send the current task's requests for a member to its second pod. The host name stays, so certificates still match."""
+    token = _REDIRECT.set(pod)
+    try:
+        yield
+    finally:
+        _REDIRECT.reset(token)
 
 
 def container_exits(status: KubeObject) -> list[KubeObject]:

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
+from collections import defaultdict
+from collections.abc import Callable, Mapping
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -77,13 +78,13 @@ class PodConnector(HostLocation):
         """
         if self._uses_client_pod(host):
             self.services.register_probe()
-        elif self.uses_tunnel(host) and (pod := self._pods.last.get(self._hosts[host.lower()])) is not None:
+        elif self.uses_tunnel(host) and (pod := self._pods.addressed(self._hosts[host.lower()])) is not None:
             register_relay(f"the port-forward to {pod.name}", lambda: self._forwarder.ping(self._namespace, pod.name, port))
 
     async def _pod_for_host(self, host: str) -> MemberPod:
         """Return the pod of the member with this host name. Raises ConnectionError if there is no pod with an address."""
         member = self._hosts[host.lower()]
-        pod = self._pods.last.get(member)
+        pod = self._pods.addressed(member)
         if pod is None or not pod.address:
             try:
                 with pause_stopwatch(API_SERVER):
@@ -96,6 +97,12 @@ class PodConnector(HostLocation):
         if not pod.address:
             raise ConnectionError(f"pod {pod.name} has no address yet")
         return pod
+
+    def pool_of(self, host: str) -> str:
+        """Return the key of a host's connection pool. A shared pool would keep sending requests to a replaced pod."""
+        member = self._hosts.get(host.lower())
+        pod = self._pods.addressed(member) if member and self._mesh.group_of(member).kind == "deployment" else None
+        return pod.name if pod else ""
 
     def _uses_client_pod(self, host: str) -> bool:
         return bool(self._mesh.helper_image and service_name_of(host)) and not self.direct and host.lower() not in self._hosts
@@ -159,20 +166,21 @@ class ConnectOnlyConnector(HostLocation):
 class _PodTransport(httpx2.AsyncBaseTransport):
     """An HTTP transport that sends each request through the API server's proxy if possible, or else over TCP."""
 
-    def __init__(self, reach: PodConnector, tcp_client: httpx2.AsyncClient) -> None:
-        self._reach, self._tcp_client = reach, tcp_client
+    def __init__(self, reach: PodConnector, build_tcp_client: Callable[[], httpx2.AsyncClient]) -> None:
+        self._reach, self._tcp_clients = reach, defaultdict(build_tcp_client, {"": build_tcp_client()})
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
         if self._reach.can_proxy(request):
             return await self._reach.send_by_proxy(request)
         self._reach.register_tunnel_probe(request.url.host, request.url.port or (443 if request.url.scheme == "https" else 80))
-        return await self._tcp_client.send(request, stream=True)
+        return await self._tcp_clients[self._reach.pool_of(request.url.host)].send(request, stream=True)
 
     async def aclose(self) -> None:
-        await self._tcp_client.aclose()
+        for client in tuple(self._tcp_clients.values()):
+            await client.aclose()
 
 
 def build_pod_client(reach: PodConnector, tls: TlsFiles | None, folder: Path) -> httpx2.AsyncClient:
     """Return an HTTP client that routes members' host names to their pods."""
-    transport = _PodTransport(reach, reach.build_tcp_client(tls, folder))
+    transport = _PodTransport(reach, lambda: reach.build_tcp_client(tls, folder))
     return httpx2.AsyncClient(transport=transport, trust_env=False, timeout=30)

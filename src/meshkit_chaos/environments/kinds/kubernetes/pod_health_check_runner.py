@@ -119,7 +119,7 @@ class PodChecker:
 
     def _template_values(self, member: str) -> dict[str, str]:
         """Return the values for a member's ``${...}`` placeholders, including the name of its current pod."""
-        pod = self._pods.last.get(member)
+        pod = self._pods.addressed(member)
         return {**self._specs[member].values, "member.pod": pod.name if pod is not None else member}
 
     async def close(self) -> None:

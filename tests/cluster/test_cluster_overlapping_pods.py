@@ -1,0 +1,49 @@
+"""Tests that a Deployment's old and new pods are both measured while they overlap."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from echo_system import URL, EchoSystem, container, step, workload
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
+
+INDICATORS = {
+    "up": {"promql": "min(ready)", "good": "== 1"},
+    "errors": {"promql": "errors_total", "kind": "event"},
+    "rate": {"promql": "sum(increase(errors_total[4s]))", "good": "== 0"},
+    "leaders": {"promql": "sum(leads)", "good": "<= 1", "good_when_down": True},
+    "claims": {
+        "probe": {"http": {"url": f"{URL}leader"}, "every": "1s", "timeout": "2s"},
+        "promql": 'sum(probe_success{probe="claims"})',
+        "good": "<= 1",
+        "good_when_down": True,
+    },
+}
+
+
+@pytest.mark.parametrize("broken", ["", "yes"])
+@pytest.mark.parametrize(
+    ("fault", "reach", "ready_after_s"),
+    [("rolling-restart", "proxy", 0), ("rolling-restart", "port-forward", 0), ("drain-node", "proxy", 4)],
+)
+def test_both_pods_count(namespace, fault, reach, ready_after_s, broken):
+    """The old pod's errors and claim to lead are seen. That it is no longer ready is not a failure."""
+    member = container(env=[{"name": "BROKEN", "value": broken}])
+    member["command"][-1] = Path(__file__).with_name("lingering_member.py").read_text()
+    member["readinessProbe"] = {"httpGet": {"port": 8000}, "periodSeconds": 1, "initialDelaySeconds": ready_after_s}
+    objectives = [{"stay": name, "during": "inject"} for name in INDICATORS]
+    system = EchoSystem(namespace, workload(member, kind="Deployment", replicas=1)).describe(
+        step(fault),
+        scenario={"objectives": objectives, "steady_state": {"for": "6s", "within": "1m", "indicators": list(INDICATORS)}},
+        file={"indicators": INDICATORS},
+        metrics={"url": f"{URL}metrics", "every": "1s"},
+        reach=reach,
+        stop_within="45s",
+    )
+    assert system.run("run", "--out", "out", "--allow-cordon") == bool(broken), system.output
+    findings = json.loads(next(system.folder.glob("out/runs/*/*/verdict.json")).read_text())["findings"]
+    failed = {one["indicator"] for one in findings if one["verdict"] == "fail"}
+    assert failed == (INDICATORS.keys() - {"up"} if broken else set()), system.output

@@ -1,0 +1,62 @@
+"""Tests how the second pod of a member counts while a Deployment replaces that member."""
+
+from __future__ import annotations
+
+import pytest
+from synthetic_run import S
+
+from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
+from meshkit_chaos.promql import make_labels
+from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.run_journal.sample_data_types import OverlappingPod, Round
+from meshkit_chaos.slo import Band, Indicator
+
+LABELS = make_labels("x", {"member": "m"})
+
+
+def states(query: str, good: str, member: str, second: str, *, kind: str = "state", outgoing: bool = True) -> str:
+    """Return the initials of the states from the third round on.
+
+    Each character is one round of a pod: a digit is its value, ``.`` no pod, ``-`` no response and ``?`` a stalled runner.
+    """
+    tracker = IndicatorTracker(Indicator(name="i", query=query, band=Band.parse(good), kind=kind), {})
+    recorder, points = Recorder(), []
+    for number, (own, other) in enumerate(zip(member, second, strict=True), 1):
+        samples, tick = ((LABELS, float(other)),) if other.isdigit() else (), number * S
+        pod = OverlappingPod(name="p", member="m", outgoing=outgoing, samples=samples, doubt="stalled" * (other == "?"))
+        a_round = Round(source="scrape", tick=tick, start=tick, end=tick, overlapping=(pod,) * (other != "."))
+        recorder.add(a_round, {"m": [(LABELS, float(own))]})
+        points.append(tracker.at(recorder, a_round, JournalFacts()))
+    return "".join(point.state[0] for point in points[2:])
+
+
+@pytest.mark.parametrize(("query", "kind"), [("x", "event"), ("sum(increase(x[1500ms]))", "state")])
+@pytest.mark.parametrize(
+    ("member", "second", "outgoing", "expected"),
+    [
+        ("000000", "..011.", True, "gbgg"),
+        ("777777", "..777.", True, "gggg"),
+        ("777777", "..888.", True, "bggg"),
+        ("777777", "..-88.", True, "gbgg"),
+        ("000011", "..01..", False, "ggbg"),
+    ],
+)
+def test_each_error_counts_once(query, kind, member, second, outgoing, expected):
+    """An old pod continues from its count as the member, and a new pod's count appears when it becomes the member."""
+    assert states(query, "== 0", member, second, kind=kind, outgoing=outgoing) == expected
+
+
+@pytest.mark.parametrize("outgoing", [True, False])
+@pytest.mark.parametrize(
+    ("query", "good", "member", "second", "expected"),
+    [
+        ("sum(x)", "<= 1", "1111111", "..10-?.", "bggug"),
+        ("sum(x)", "== 1", "110001", "..10?.", "gbug"),
+        ("min(x)", ">= 1", "11111", "..0?.", "ggg"),
+        ("x", "<= 5", "11111", "..92.", "bgg"),
+        ("sum(x)", "== 3", "33333", "..10.", "ugg"),
+    ],
+)
+def test_a_second_pod_can_only_raise_a_gauge(query, good, member, second, expected, outgoing):
+    """It may be the only leader or a second one, but it need not be ready."""
+    assert states(query, good, member, second, outgoing=outgoing) == expected
