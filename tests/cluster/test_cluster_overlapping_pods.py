@@ -47,3 +47,31 @@ def test_both_pods_count(namespace, fault, reach, ready_after_s, broken):
     findings = json.loads(next(system.folder.glob("out/runs/*/*/verdict.json")).read_text())["findings"]
     failed = {one["indicator"] for one in findings if one["verdict"] == "fail"}
     assert failed == (INDICATORS.keys() - {"up"} if broken else set()), system.output
+
+
+@pytest.mark.parametrize(
+    ("delay", "init_delay", "verdict"), [("0", "0", "pass"), ("8", "0", "inconclusive"), ("0", "7", "inconclusive")]
+)
+def test_the_old_pod_does_not_recover_for_the_new_one(namespace, delay, init_delay, verdict):
+    """The old pod serves until the new one is ready, so no indicator is ever bad."""
+    member = container(env=[{"name": "START_DELAY", "value": delay}])
+    member["command"][-1] = Path(__file__).with_name("lingering_member.py").read_text()
+    member["readinessProbe"] = {"httpGet": {"port": 8000}, "periodSeconds": 1}
+    probe = {"http": {"url": URL}, "every": "1s", "timeout": "2s"}
+    indicators = {need: {"probe": probe | {"need": need}} for need in ("all", "any")}
+    indicators["up"] = {"promql": "min(up)", "good": "== 1"}
+    init = [container("init", command=["sleep", init_delay])]
+    system = EchoSystem(namespace, workload(member, kind="Deployment", replicas=1, initContainers=init)).describe(
+        step("rolling-restart"),
+        scenario={
+            "objectives": [{"recover": name, "within": "6s", "disturbance": "optional"} for name in indicators],
+            "steady_state": {"for": "4s", "within": "1m", "indicators": list(indicators)},
+        },
+        file={"indicators": indicators},
+        metrics={"url": f"{URL}metrics", "every": "1s"},
+        stop_within="45s",
+    )
+    system.run("run", "--out", "out")
+    findings = json.loads(next(system.folder.glob("out/runs/*/*/verdict.json")).read_text())["findings"]
+    assert [one["verdict"] for one in findings if one["id"].startswith("recover")] == [verdict] * 3, system.output
+    assert ("terminating pod" in system.output) == (verdict != "pass")

@@ -14,7 +14,7 @@ from typing import Final
 from meshkit_chaos.indicators.threshold_evaluation import Assessment, Assessor
 from meshkit_chaos.promql import EvaluationError, Evaluator, Labels, SeriesLike, Storage, Vector, label
 from meshkit_chaos.promql.series_and_storage_types import STALE
-from meshkit_chaos.promql.syntax_tree import Call, Query, Selector, walk
+from meshkit_chaos.promql.syntax_tree import Aggregation, Call, Query, Selector, walk
 from meshkit_chaos.run_journal.in_memory_sample_store import GrowingSeries
 from meshkit_chaos.run_journal.sample_data_types import OverlappingPod, Round
 from meshkit_chaos.slo import Indicator
@@ -44,7 +44,7 @@ class _PodSeries:
     def add(self, members: Storage, a_round: Round, previous_tick: int) -> None:
         for pod in a_round.overlapping or ():
             self._first_seen.setdefault((pod.name, pod.outgoing), a_round.tick)
-            for labels, value in pod.samples:
+            for labels, value in (one for one in pod.samples if label(one[0], "__name__") != "up"):
                 is_counter = label(labels, "__name__") in self._counters
                 if is_counter and not pod.outgoing:  # its count appears when it becomes the member
                     continue
@@ -84,6 +84,8 @@ class OverlapEvaluator:
         self._build_evaluator = partial(Evaluator, evaluator.query, evaluator.settings, evaluator.view)
         counters = _find_counters(indicator, evaluator.query)
         self._pods = _PodSeries(counters)
+        root = evaluator.query.root
+        self._may_rise = indicator.kind == "state" and not (isinstance(root, Aggregation) and root.op == "min")
         self._may_lower = indicator.alert or counters >= set(evaluator.query.metric_names) - {"up"}
         self._tick, self._description = 0, ""
 
@@ -114,7 +116,7 @@ class OverlapEvaluator:
     def _may_change(self, result: Assessment) -> bool:
         """Return whether a pod that could not be sampled might have changed a result. A counter catches up later."""
         band, value = self._indicator.band, result.value
-        return value is not None and self._indicator.kind == "state" and band.assess(value + 1) != result.state
+        return value is not None and self._may_rise and band.assess(value + 1) != result.state
 
     def _add_events(self, members_only: Assessment, previous_tick: int) -> Assessment:
         before, band = self._read_counters(previous_tick), self._indicator.band

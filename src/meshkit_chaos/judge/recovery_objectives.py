@@ -20,6 +20,7 @@ from meshkit_chaos.judge.abort_and_crash_findings import outcome_of
 from meshkit_chaos.judge.chance_recoveries import account_for_chance
 from meshkit_chaos.judge.indicator_series import describe_bad_values, missing_metrics_hint, to_readings
 from meshkit_chaos.judge.injection_windows import find_injections
+from meshkit_chaos.judge.recovery_by_old_pods import account_for_old_pods, had_old_pods
 from meshkit_chaos.judge.recovery_start_points import (
     Origin,
     build_recovery_query,
@@ -175,13 +176,11 @@ def _judge_origin(
             result, sentence=result.sentence + _describe_recovery_by_revert(record, origin, estimate.measurement, readings)
         )
     if result.verdict == "pass" and origin.ready:
-        result = _account_for_readiness(
-            result,
-            origin,
-            build_recovery_query(record, objective, indicator, origin),
-            to_readings(points, indicator.band),
-            later,
-        )
+        query = build_recovery_query(record, objective, indicator, origin)
+        if (result := account_for_old_pods(result, record, indicator, origin, query)).verdict == "pass":
+            result = _account_for_readiness(
+                result, origin, query, to_readings(points, indicator.band), later, old_pods=had_old_pods(record)
+            )
     if result.verdict == "pass":
         return account_for_chance(result, indicator, readings, window_query)
     if objective.flaps == "allowed" or not estimate.measurement.flaps:
@@ -191,7 +190,7 @@ def _judge_origin(
 
 
 def _account_for_readiness(
-    passed: Finding, origin: Origin, query: RecoveryQuery, readings: Sequence[Reading], later: LaterActions
+    passed: Finding, origin: Origin, query: RecoveryQuery, readings: Sequence[Reading], later: LaterActions, *, old_pods: bool
 ) -> Finding:
     """Make a passed recovery objective inconclusive if its indicator was good only while a member was still starting.
 
@@ -213,7 +212,8 @@ def _account_for_readiness(
             return structs.replace(passed, verdict="inconclusive", sentence=sentence, hint=hint, measured=measured)
     if starting <= query.limit:
         return passed
-    note = f"the member itself was ready only after {format_duration(starting)}, which this indicator does not show"
+    done = "the new pod was ready and the old pod gone" if old_pods else "the member itself was ready"
+    note = f"{done} only after {format_duration(starting)}, which this indicator does not show"
     return structs.replace(passed, sentence=f"{passed.sentence}; {note}")
 
 

@@ -54,11 +54,8 @@ def _select_check_runner(probe: Probe, check: RunCheck, check_from: Callable[[st
     return check_from(probe.asked_from)
 
 
-def _counts_second_pods(probe: Probe, queries: Mapping[str, Query]) -> bool:
-    """Return whether a probe addresses single pods, and another successful pod could change a query's result."""
-    readers = {text for text, query in queries.items() if probe.name in find_query_sources(query, [probe.name])}
-    needs_all = readers == {f'min(probe_success{{probe="{probe.name}"}})'}
-    return not needs_all and any(placeholder in repr(probe.check) for placeholder in ("${member.host}", "${member.pod}"))
+def _addresses_single_pods(probe: Probe) -> bool:
+    return any(placeholder in repr(probe.check) for placeholder in ("${member.host}", "${member.pod}"))
 
 
 class Sampler:
@@ -110,7 +107,7 @@ class Sampler:
                 clock=clock,
                 on_round=self._on_round,
                 timed=any(PROBE_DURATION in query.metric_names for query in self._queries.values()),
-                overlaps=overlaps if _counts_second_pods(probe, self._queries) else None,
+                overlaps=overlaps if _addresses_single_pods(probe) else None,
             )
             for probe in probes
         ]

@@ -113,7 +113,7 @@ class Scraper:
         ), samples
 
     async def _scrape_second_pod(self, member: str, *, within: Duration, start: int) -> tuple[list[Sample], str]:
-        """Scrape a pod that is starting or terminating. It need not respond, so it gets no ``up`` sample."""
+        """Scrape a pod that is starting or terminating. It need not respond, and then has no samples."""
         if member not in self._targets:
             return [], ""
         page = await self._fetch(self._targets[member], within=within, start=start)
@@ -121,7 +121,7 @@ class Scraper:
             return [], page.cause if page.instrument else ""
         if isinstance(found := self._parse_or_explain(page, member), str):
             return [], found
-        return [(add_target_labels(labels, member), value) for labels, value in found.samples], ""
+        return label_scraped_samples(found.samples, member=member, is_up=True), ""
 
     async def _fetch(self, url: str, *, within: Duration, start: int) -> MetricsPage | ScrapeFailure:
         """Fetch one metrics page. Its ``delay`` includes the time since the ``start`` of the round."""

@@ -282,14 +282,15 @@ class WorkloadPods:
         self._former_slots |= {name: slot for slot, name in names.items()}
         others = sorted(pods.keys() - names.values())
         leaving = (slot for slot, name in names.items() if pods[name].terminating)
-        slots = dict(zip((name for name in others if pods[name].has_network), leaving, strict=False))
+        alive = (name for name in others if dig(pods[name].raw, "status.phase") not in {"Failed", "Succeeded"})
+        slots = dict(zip((name for name in alive if not pods[name].terminating), leaving, strict=False))
         slots |= {name: self._former_slots[name] for name in others if name in self._former_slots}
         found = {}
         for group in groups:
             members = dict(zip(groups[0].members, group.members, strict=True))
             for name, slot in slots.items():
                 pod = MemberPod(pods[name].raw, group.container or default_container(self._workloads[group.label]))
-                if pod.running and pod.address:
+                if pod.running or name not in self._former_slots:
                     found[OverlappingPod(name=name, member=members[slot], outgoing=name in self._former_slots)] = pod
         self._overlaps |= found  # a request may still be about to start for an earlier one
         self._current_overlaps[groups[0].label] = list(found)

@@ -85,7 +85,7 @@ class PodConnector(HostLocation):
         """Return the pod of the member with this host name. Raises ConnectionError if there is no pod with an address."""
         member = self._hosts[host.lower()]
         pod = self._pods.addressed(member)
-        if pod is None or not pod.address:
+        if pod is None or (not pod.address and pod is self._pods.last.get(member)):
             try:
                 with pause_stopwatch(API_SERVER):
                     pod = (await self._pods.fetch_pods()).get(member)
