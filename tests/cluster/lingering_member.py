@@ -26,5 +26,5 @@ class Handler(BaseHTTPRequestHandler):
 if __name__ == "__main__":
     signal.signal(signal.SIGALRM, lambda *_: os._exit(0))
     signal.signal(signal.SIGTERM, lambda *_: (terminated.append(time.monotonic()), signal.alarm(14)))
-    time.sleep(float(os.environ.get("START_DELAY", "0")))
+    time.sleep(float(os.environ.get("START_DELAY", "0")))  # a slow start
     ThreadingHTTPServer(("", 8000), Handler).serve_forever()

@@ -8,6 +8,9 @@ from pathlib import Path
 import pytest
 from echo_system import URL, EchoSystem, container, step, workload
 
+from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.run_journal.stored_run_reader import read_record
+
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
 
 INDICATORS = {
@@ -75,3 +78,25 @@ def test_the_old_pod_does_not_recover_for_the_new_one(namespace, delay, init_del
     findings = json.loads(next(system.folder.glob("out/runs/*/*/verdict.json")).read_text())["findings"]
     assert [one["verdict"] for one in findings if one["id"].startswith("recover")] == [verdict] * 3, system.output
     assert ("terminating pod" in system.output) == (verdict != "pass")
+
+
+def test_counters_are_followed_when_several_pods_are_replaced_together(namespace):
+    """Each pod counts three errors at its start. No handover may count them again, or lose them."""
+    member = container()
+    member["command"][-1] = Path(__file__).with_name("lingering_member.py").read_text().replace("{errors}", "3")
+    member["readinessProbe"] = {"httpGet": {"port": 8000}, "periodSeconds": 1, "initialDelaySeconds": 5}
+    system = EchoSystem(namespace, workload(member, kind="Deployment")).describe(
+        step("drain-node") | {"target": {"count": 2}},
+        scenario={
+            "blast_radius": {"members": 2},
+            "objectives": [{"stay": "errors", "during": "inject"}],
+            "steady_state": {"for": "4s", "within": "1m", "indicators": ["up"]},
+        },
+        file={"indicators": {name: INDICATORS[name] for name in ("up", "errors")}},
+        metrics={"url": f"{URL}metrics", "every": "1s"},
+        stop_within="45s",
+    )
+    assert system.run("run", "--out", "out", "--allow-cordon") == 1, system.output
+    record = read_record(next(system.folder.glob("out/runs/*/*")))
+    errors = next(one for one in system.plan.scenario.indicators if one.name == "errors")
+    assert sum(point.value for point in series_of(record, errors) if point.state == "bad") == 6

@@ -7,6 +7,7 @@ from synthetic_run import S
 
 from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
 from meshkit_chaos.promql import make_labels
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
 from meshkit_chaos.run_journal.sample_data_types import OverlappingPod, Round
 from meshkit_chaos.slo import Band, Indicator
@@ -20,13 +21,18 @@ def states(query: str, good: str, member: str, second: str, *, kind: str = "stat
     Each character is one round of a pod: a digit is its value, ``.`` no pod, ``-`` no response and ``?`` a stalled runner.
     """
     tracker = IndicatorTracker(Indicator(name="i", query=query, band=Band.parse(good), kind=kind), {})
-    recorder, points = Recorder(), []
+    recorder, facts, points = Recorder(), JournalFacts(), []
+    facts.windows = (FaultWindow(node="f", fault="rolling-restart", members=("m",), undo=(), deadline=0, intended=2 * S),)
     for number, (own, other) in enumerate(zip(member, second, strict=True), 1):
         samples, tick = ((LABELS, float(other)),) if other.isdigit() else (), number * S
-        pod = OverlappingPod(name="p", member="m", outgoing=outgoing, samples=samples, doubt="stalled" * (other == "?"))
+        pod = OverlappingPod(
+            name="p", member="m", member_pod="q", outgoing=outgoing, samples=samples, doubt="stalled" * (other == "?")
+        )
         a_round = Round(source="scrape", tick=tick, start=tick, end=tick, overlapping=(pod,) * (other != "."))
-        recorder.add(a_round, {"m": [(LABELS, float(own))]})
-        points.append(tracker.at(recorder, a_round, JournalFacts()))
+        recorder.add(
+            a_round, {"m": [(make_labels("up", {"member": "m"}), 1), *([(LABELS, float(own))] if own.isdigit() else [])]}
+        )
+        points.append(tracker.at(recorder, a_round, facts))
     return "".join(point.state[0] for point in points[2:])
 
 
@@ -35,14 +41,19 @@ def states(query: str, good: str, member: str, second: str, *, kind: str = "stat
     ("member", "second", "outgoing", "expected"),
     [
         ("000000", "..011.", True, "gbgg"),
-        ("777777", "..777.", True, "gggg"),
-        ("777777", "..888.", True, "bggg"),
-        ("777777", "..-88.", True, "gbgg"),
-        ("000011", "..01..", False, "ggbg"),
+        ("770000", "..777.", True, "gggg"),
+        ("770000", "..888.", True, "bggg"),
+        ("777000", "..-88.", True, "gbgg"),
+        ("113333", "..11..", True, "bggg"),
+        ("111111", "..11..", True, "bggg"),
+        ("000011", "..01..", False, "gbgg"),
+        ("000012", "..11..", False, "bggb"),
+        ("0000000", "..1-0..", False, "bgggg"),
+        ("0000011", "..2-1..", False, "bgbgg"),
     ],
 )
 def test_each_error_counts_once(query, kind, member, second, outgoing, expected):
-    """An old pod continues from its count as the member, and a new pod's count appears when it becomes the member."""
+    """An old pod continues from its count as the member, and a new pod's errors count even if it crashes afterwards."""
     assert states(query, "== 0", member, second, kind=kind, outgoing=outgoing) == expected
 
 
@@ -60,3 +71,8 @@ def test_each_error_counts_once(query, kind, member, second, outgoing, expected)
 def test_a_second_pod_can_only_raise_a_gauge(query, good, member, second, expected, outgoing):
     """It may be the only leader or a second one, but it need not be ready."""
     assert states(query, good, member, second, outgoing=outgoing) == expected
+
+
+def test_a_counter_that_only_the_new_pod_has_counts_once():
+    """The series appears a second time when the pod becomes the member."""
+    assert states("sum(increase(x[1500ms])) or vector(0)", "== 0", "-----11", "..111..", outgoing=False) == "bgggg"

@@ -19,11 +19,13 @@ class OverlappingPod(Struct, frozen=True, kw_only=True):
     """A second pod that runs for a member during its replacement, and the pod's samples in one round.
 
     An ``outgoing`` pod was the member before. Any other is about to become the member. ``samples`` have the member's labels,
-    and are empty if the pod did not respond. ``doubt`` is why the tool could not sample the pod.
+    and are empty if the pod did not respond. ``doubt`` is why the tool could not sample the pod. ``member_pod`` names the pod
+    that is the member in this round.
     """
 
     name: str
     member: str
+    member_pod: str
     outgoing: bool
     samples: tuple[tuple[Labels, float], ...] = ()
     doubt: str = ""

@@ -291,7 +291,8 @@ class WorkloadPods:
             for name, slot in slots.items():
                 pod = MemberPod(pods[name].raw, group.container or default_container(self._workloads[group.label]))
                 if pod.running or name not in self._former_slots:
-                    found[OverlappingPod(name=name, member=members[slot], outgoing=name in self._former_slots)] = pod
+                    outgoing, current = name in self._former_slots, names.get(slot, "")
+                    found[OverlappingPod(name=name, member=members[slot], member_pod=current, outgoing=outgoing)] = pod
         self._overlaps |= found  # a request may still be about to start for an earlier one
         self._current_overlaps[groups[0].label] = list(found)
 
