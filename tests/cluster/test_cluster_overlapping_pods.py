@@ -100,3 +100,30 @@ def test_counters_are_followed_when_several_pods_are_replaced_together(namespace
     record = read_record(next(system.folder.glob("out/runs/*/*")))
     errors = next(one for one in system.plan.scenario.indicators if one.name == "errors")
     assert sum(point.value for point in series_of(record, errors) if point.state == "bad") == 6
+
+
+@pytest.mark.parametrize(("where", "once"), [("main", False), ("containers", False), ("initContainers", False), ("main", True)])
+def test_a_crash_loop_that_begins_during_the_injection_is_dirty(namespace, where, once):
+    """A container of the new pod first crashes while the old pod is terminating, and is up when the run verifies it."""
+    script = (
+        f'if [ "$CRASH" ] && mkdir {"" if once else "-p"} /data/crashed; then timeout -s KILL 14 "$@"; exit 1; fi; exec "$@"'
+    )
+    crashing = {"command": ["sh", "-c", script, "-"], "envFrom": [{"configMapRef": {"name": "crash", "optional": True}}]}
+    member = container(lifecycle={"preStop": {"sleep": {"seconds": 19}}})
+    manifest = workload(member, kind="Deployment", replicas=1, terminationGracePeriodSeconds=20)
+    pod = manifest["spec"]["template"]["spec"]
+    if where == "main":
+        member |= crashing | {"args": member["command"]}
+    else:
+        policy = {"restartPolicy": "Always"} if where == "initContainers" else {}
+        pod[where] = [*pod.get(where, ()), container("side", **crashing, **policy, args=["sleep", "999"])]
+    objective = {"stay": "up", "during": "inject", "allowed": "90%"}
+    system = EchoSystem(namespace, manifest).describe(
+        step("rolling-restart"), scenario={"objectives": [objective]}, stop_within="45s"
+    )
+    namespace.kubectl("create", "configmap", "crash", "--from-literal=CRASH=yes")
+    assert (system.run("run") == 3, "keeps crashing" in system.output) == (not once, not once), system.output
+    namespace.kubectl("delete", "configmap", "crash")
+    namespace.kubectl("delete", "pod", "--all", "--grace-period=1")
+    namespace.wait_ready("deployment/echo")
+    assert system.run("recover", "echo.yaml", "--wait=3m") == 0, system.output

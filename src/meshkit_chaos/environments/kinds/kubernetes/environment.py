@@ -419,8 +419,17 @@ class KubernetesEnvironment:
         return open_client(workload, self._checker.workload_access())
 
     async def read_restarts(self, names: Collection[str]) -> dict[str, tuple[int, bool]]:
-        pods = await self.scope.pods.fetch_pods() if names else {}
-        return {name: (pod.restarts, pod.running) for name, pod in pods.items() if name in names and pod.restarts}
+        """Return the restart counts and states of the named containers, and of those that crashed during the run."""
+        incidents = self.scope.incidents
+        pods = await self.scope.pods.fetch_pods() if names else self.scope.pods.last
+        members = {(pod.uid, pod.container): member for member, pod in pods.items()}
+        found = {}
+        for pod in pods.values():
+            for status in pod.long_running_statuses:
+                name = members.get((pod.uid, status["name"]), f"{pod.name}/{status['name']}")
+                if status.get("restartCount") and (name in names or incidents.has_crashed(pod, status)):
+                    found[name] = (status["restartCount"], "running" in status["state"])
+        return found
 
     async def watch_incidents(self) -> None:
         await self.scope.incidents.watch()

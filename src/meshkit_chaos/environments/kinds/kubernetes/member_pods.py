@@ -113,6 +113,13 @@ class MemberPod:
         """The status of the member's container."""
         return self._container_entry("status.containerStatuses")
 
+    @property
+    def long_running_statuses(self) -> list[KubeObject]:
+        """The statuses of all the pod's containers and native sidecars."""
+        sidecars = {one["name"] for one in dig(self.raw, "spec.initContainers", ()) if one.get("restartPolicy") == "Always"}
+        of_sidecars = (one for one in dig(self.raw, "status.initContainerStatuses", ()) if one["name"] in sidecars)
+        return [*dig(self.raw, "status.containerStatuses", ()), *of_sidecars]
+
     def _container_entry(self, path: str) -> KubeObject:
         """Return the entry for the member's container from the list at this dotted path in the pod."""
         return next((one for one in dig(self.raw, path, ()) if one["name"] == self.container), {})

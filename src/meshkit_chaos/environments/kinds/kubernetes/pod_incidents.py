@@ -75,6 +75,12 @@ class PodIncidents:
             return False
         return last.get("reason") not in {"OOMKilled", "StartError"} and last["exitCode"] != SIGKILL_EXIT_CODE
 
+    def has_crashed(self, pod: MemberPod, status: KubeObject) -> bool:
+        """Return whether a container's status shows an exit during this run that the run did not request."""
+        if self._places:  # otherwise, exits from before the run are unknown
+            self._check_pod(pod, gone=False)
+        return any(end.get("containerID") in self._crashes for end in container_exits(status))
+
     def expect_exit(self, pod: MemberPod) -> None:
         """Record that a fault ends a member's container on purpose."""
         self._own_exits.add(pod.status.get("containerID", ""))
