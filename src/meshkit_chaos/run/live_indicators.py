@@ -24,6 +24,9 @@ from meshkit_chaos.slo import Duration, Indicator
 NO_LAG: Final = Duration(0)
 
 
+_STARVING_FAULTS: Final = frozenset({"cpu-pressure", "memory-pressure", "io-pressure"})
+
+
 class SamplingAccelerator(Protocol):
     """A callback that switches faster sampling of a metrics source on or off."""
 
@@ -77,7 +80,7 @@ class LiveIndicators:
             history.append(point)
             if len(history) == 1 or history[-2].state != point.state:
                 self._on_change(build_reading(self._indicators[name], point))
-                self._adjust_sampling_rate(name, tracker, bad=point.state == "bad")
+            self._adjust_sampling_rate(name, tracker, bad=point.state == "bad" and not self._would_build_backlog(name, round_))
             if any(guard.indicator == name for guard in self._guards):
                 reading = build_reading(self._indicators[name], point)
                 self._feed_guards(
@@ -88,12 +91,25 @@ class LiveIndicators:
 
     def _adjust_sampling_rate(self, name: str, tracker: IndicatorTracker, *, bad: bool) -> None:
         """Sample an indicator's sources more often while it is bad, if it measures a state and not a count of events."""
-        if self._accelerate is None or self._indicators[name].kind != "state":
+        if self._accelerate is None or self._indicators[name].kind != "state" or bad == (name in self._bad):
             return
         self._bad = self._bad | {name} if bad else self._bad - {name}
         fast_sources = {source for one in self._bad for source in self._trackers[one].sources}
         for source in tracker.sources:
             self._accelerate(source, enabled=source in fast_sources)
+
+    def _would_build_backlog(self, name: str, round_: Round) -> bool:
+        """Return whether extra checks would queue up in a starved or paused member, and so delay its recovery.
+
+        A starved member still has its backlog after the revert. During a pause, extra checks are useful only if the indicator
+        can recover without the paused member.
+        """
+        indicator, windows = self._indicators[name], self._facts.windows
+        if any(one.fault in _STARVING_FAULTS for one in windows):
+            return True
+        paused = {member for one in windows if one.fault == "pause" and one.revert_intended is None for member in one.members}
+        needs_all = indicator.query.startswith("min(") and "${member.host}" in repr(indicator.probe)
+        return needs_all and not paused.isdisjoint(round_.received)
 
     def enable_guard_rails(self) -> None:
         """Start checking the guard rails. They are off at first, so that a system that is starting up trips none."""
