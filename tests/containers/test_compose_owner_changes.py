@@ -240,3 +240,28 @@ def test_a_change_after_the_verification_is_not_clean(corner: Sandbox, engine: P
             engine.docker("unpause" if action == "pause" else "start", f"staging-{service}-1")
         assert corner.command("recover", "mesh", "--wait=2m", within=240)[0] == 0
         wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")
+
+
+@pytest.mark.parametrize(
+    ("fault", "number", "broken"),
+    [("pause", signal.SIGTERM, "a"), ("kill", signal.SIGINT, "a"), ("pause", signal.SIGHUP, "b"), ("pause", signal.SIGINT, "")],
+)
+def test_an_interrupted_run_waits_for_health_checks(
+    corner: Sandbox, engine: PrivateEngine, fault: str, number: int, broken: str
+) -> None:
+    """Only Docker's check shows the damage. After the owner's repair, ``recover`` waits for the restarted container's check."""
+    service = shell_service("true", "healthcheck: {test: [CMD, busybox, test, '!', -e, /sick], interval: 6s, retries: 2}")
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {service}, b: {service}}}") as compose:
+        run_checked(*compose, "up", "--wait")
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 60s}}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.EffectObserved)
+        if broken:
+            engine.docker("cp", str(corner.folder / "compose.yaml"), f"staging-{broken}-1:/sick")
+        run.process.send_signal(number)
+        assert run.ended(within=180) == (3 if broken else 2), run.said()
+        if broken:
+            engine.docker("exec", f"staging-{broken}-1", "busybox", "rm", "/sick")
+            engine.docker("restart", "-t0", f"staging-{broken}-1")
+        assert corner.command("recover", "mesh", "--wait=2m", within=240)[0] == 0
+        wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")

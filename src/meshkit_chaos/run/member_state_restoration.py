@@ -222,12 +222,13 @@ class MemberRestorer:
             after, differences = await compare_with_fingerprint(
                 self._environment, self._before, ready=self._description.readiness_check_of, touched=touched
             )
-            if not differences and not health_is_current and isinstance(self._environment, HasHealthChecks):
+            only_settings = all(one.endswith(SETTING_DIFFERENCE) for one in differences)
+            if only_settings and not health_is_current and isinstance(self._environment, HasHealthChecks):
                 await self._environment.wait_for_health_checks()
                 health_is_current = True
                 continue
             now = self._clock.monotonic_ns()
-            may_lag = now < health_until and all(one.endswith(SETTING_DIFFERENCE) for one in differences)
+            may_lag = now < health_until and only_settings
             if not differences or not (may_lag or (now < until and await self._find_changed_members() == {})):
                 break
             await asyncio.sleep(_POLL_INTERVAL_S)

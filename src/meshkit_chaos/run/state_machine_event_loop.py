@@ -24,6 +24,7 @@ from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, st
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops
 from meshkit_chaos.run.fault_executor import FaultExecutor
 from meshkit_chaos.run.fault_rollback_verification import (
+    SETTING_DIFFERENCE,
     compare_with_fingerprint,
     describe_moved_roles,
     ignore_digests,
@@ -381,7 +382,7 @@ class Engine:
             watched = stay_outage_waits(self._plan) | revert_outage_waits(self._plan, live.last_good(), live.revert_times())
             await self._steady_state.wait_for_outages_to_end(watched, until=until)
         await self._check_members()
-        if isinstance(self._environment, HasHealthChecks) and not self._state.abort and not self._state.deploys:
+        if isinstance(self._environment, HasHealthChecks) and await self._needs_health_checks():
             await self._await_verified_indicators(until)
             if self._clock.monotonic_ns() >= until:  # the wait must not give late indicators more time
                 message = f"the indicators did not recover within {within}"
@@ -400,12 +401,19 @@ class Engine:
             after, differences = await self._compare_with_fingerprint()
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
-        if not (self._state.deploys or self._state.abort or differences):
+        if not (self._state.deploys or differences) and (self._executor.targeted_members or not self._state.abort):
             differences = await describe_crash_loops(self._environment, self._deaths.dead if self._deaths else ())
         if not self._state.deploys and not differences:
             await self._note_lasting_effects()
         self._verified_clean = not differences
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
+
+    async def _needs_health_checks(self) -> bool:
+        """Return whether to wait for the platform's health checks. An aborted run waits only if it might be called clean."""
+        if self._state.deploys or not self._state.abort:
+            return not self._state.deploys
+        _, differences = await compare_with_fingerprint(self._environment, self._before)
+        return bool(self._executor.targeted_members) and all(one.endswith(SETTING_DIFFERENCE) for one in differences)
 
     async def _verify_again(self) -> None:
         """Withdraw a clean verification if a member has changed since, during the last probes or the workloads' final read."""
