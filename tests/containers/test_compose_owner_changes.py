@@ -265,3 +265,20 @@ def test_an_interrupted_run_waits_for_health_checks(
             engine.docker("restart", "-t0", f"staging-{broken}-1")
         assert corner.command("recover", "mesh", "--wait=2m", within=240)[0] == 0
         wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")
+
+
+@pytest.mark.parametrize("attempts", [0, 1, 2])
+def test_a_run_that_the_watchdog_has_closed_stays_closed(corner: Sandbox, engine: PrivateEngine, attempts: int) -> None:
+    """Failed attempts of ``recover`` leave a dirty journal, which must not be compared with the owner's later changes."""
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}, other: {IDLE}}}"):
+        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 3s}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.EffectObserved)
+        engine.docker("kill", "staging-other-1")
+        assert run.ended(within=180) == 3, run.said()
+        for _ in range(attempts):
+            assert corner.command("recover", str(run.out), "--wait=2m", within=240)[0] == 3
+        engine.docker("start", "staging-other-1")
+        wait_for(lambda: not corner.alive(), within=120, what="the watchdog exits")
+        engine.docker("kill", "staging-other-1")
+        assert corner.command("recover", str(run.out), within=240)[0] == 0

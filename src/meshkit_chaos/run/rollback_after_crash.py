@@ -357,7 +357,7 @@ class _Recovery:
             await environment.close()
         assert self._record.started is not None
         if not left:
-            if not self._record.crashed:  # its journal may stay dirty, and must not cause another rollback later
+            if self._journal is None or not self._record.crashed:  # a journal that stays dirty must not cause another rollback
                 with contextlib.suppress(OSError):
                     write_durably(_acceptance_marker(self._folder, self._record.started.run), b"")
             mark_recovered(self._folder)
