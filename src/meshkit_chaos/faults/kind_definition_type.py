@@ -134,6 +134,7 @@ class Fault:
     * ``instead``: the fault to use in place of this one if a given parameter is set, such as for a single process.
     * ``may_end``: the fault may be combined with others, but may still crash its targets or make them unresponsive.
     * ``strains``: the fault slows a member more often than it crashes it, so a timeout does not show that the member is down.
+    * ``starves``: requests queue up in the member, so extra probes would delay its recovery.
     * ``drains``: the fault cordons its targets' nodes or zones, so all other members there become targets too.
     * ``only_members``: the reason why the fault cannot target a dependency. Empty if it can.
     """
@@ -159,6 +160,7 @@ class Fault:
     silences: bool = True
     may_end: bool = False
     strains: bool = False
+    starves: bool = False
     only_members: str = ""
     instead: tuple[tuple[str, Fault], ...] = ()
     drains: DrainScope | None = None

@@ -126,6 +126,7 @@ CPU_PRESSURE: Final = Fault(
     silences=False,
     may_end=True,
     strains=True,
+    starves=True,
 )
 
 _BLOCK_BYTES: Final = 4096
@@ -245,6 +246,7 @@ MEMORY_PRESSURE: Final = Fault(
     silences=False,
     may_end=True,
     strains=True,
+    starves=True,
 )
 
 
@@ -337,6 +339,7 @@ IO_PRESSURE: Final = Fault(
     silences=False,
     may_end=True,
     strains=True,
+    starves=True,
 )
 
 PRESSURE_FAULTS: Final = (CPU_PRESSURE, MEMORY_PRESSURE, IO_PRESSURE, DISK_FULL, DESCRIPTORS)

@@ -54,10 +54,6 @@ def _select_check_runner(probe: Probe, check: RunCheck, check_from: Callable[[st
     return check_from(probe.asked_from)
 
 
-def _addresses_single_pods(probe: Probe) -> bool:
-    return any(placeholder in repr(probe.check) for placeholder in ("${member.host}", "${member.pod}"))
-
-
 class Sampler:
     """The coordinator of all scrapes, probes and machine samples of one run.
 
@@ -107,7 +103,7 @@ class Sampler:
                 clock=clock,
                 on_round=self._on_round,
                 timed=any(PROBE_DURATION in query.metric_names for query in self._queries.values()),
-                overlaps=overlaps if _addresses_single_pods(probe) else None,
+                overlaps=overlaps if probe.addresses_members else None,
             )
             for probe in probes
         ]

@@ -13,6 +13,7 @@ from typing import Final, Literal, Protocol
 
 from msgspec.structs import replace
 
+from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.indicators import SCRAPE, IndicatorPoint, IndicatorTracker, JournalFacts, RoundStorage, probes_by_name
 from meshkit_chaos.indicators.good_bad_state_tracker import drop_lost_points
 from meshkit_chaos.indicators.scrape_completeness_checks import unavailable_during
@@ -22,9 +23,6 @@ from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Indicator
 
 NO_LAG: Final = Duration(0)
-
-
-_STARVING_FAULTS: Final = frozenset({"cpu-pressure", "memory-pressure", "io-pressure"})
 
 
 class SamplingAccelerator(Protocol):
@@ -105,10 +103,10 @@ class LiveIndicators:
         can recover without the paused member.
         """
         indicator, windows = self._indicators[name], self._facts.windows
-        if any(one.fault in _STARVING_FAULTS for one in windows):
+        if any(one.fault in CATALOGUE and CATALOGUE[one.fault].starves for one in windows):
             return True
         paused = {member for one in windows if one.fault == "pause" and one.revert_intended is None for member in one.members}
-        needs_all = indicator.query.startswith("min(") and "${member.host}" in repr(indicator.probe)
+        needs_all = indicator.query.startswith("min(") and indicator.probe is not None and indicator.probe.addresses_members
         return needs_all and not paused.isdisjoint(round_.received)
 
     def enable_guard_rails(self) -> None:

@@ -16,6 +16,7 @@ CONNECT_ONLY_HINT: Final = (
     "add `send` and `expect` to the `tcp` check so that the member has to respond, or use an `http` check"
 )
 _MEMBER_ADDRESS: Final = re.compile(r"(\w+://)?\$\{member\.(host|name)\}")
+_MEMBER_PLACEHOLDER: Final = re.compile(r"\$\{member\.(host|pod)\}")
 _BYTE_ESCAPE: Final = re.compile(rb"\\x([0-9a-fA-F]{2})")
 
 
@@ -96,6 +97,17 @@ class Probe(Struct, frozen=True, kw_only=True):
     timeout: Duration
     asked_from: str = ""
     fixed_rate: bool | UnsetType = UNSET
+
+    @property
+    def addresses_members(self) -> bool:
+        """Whether the check names each member's own host or pod, as opposed to a shared address."""
+        match self.check:
+            case HttpCheck(url=address) | TcpCheck(address=address):
+                return bool(_MEMBER_PLACEHOLDER.search(address))
+            case CommandCheck(argv=arguments):
+                return any(map(_MEMBER_PLACEHOLDER.search, arguments))
+            case _:
+                return False
 
 
 class CheckResult(Struct, frozen=True):
