@@ -46,7 +46,7 @@ from meshkit_chaos.scenario.model import (
     UntilStep,
     WaitStep,
 )
-from meshkit_chaos.slo import Duration, Ratio
+from meshkit_chaos.slo import Duration, Objective, Ratio
 
 NAMES = st.sampled_from([f"node-{number}" for number in range(1, 13)])
 
@@ -340,3 +340,9 @@ def test_drain_is_rejected_if_the_environment_does_not_define_it(golden) -> None
         plan_of(scenario_file_text(scenario_text(steps=steps)), environment=real)
     assert str(raised.value) == golden
     plan_of(scenario_file_text(scenario_text(steps=steps)), environment=real + "drain: {http: {url: http://mesh/drain}}\n")
+
+
+def test_the_plan_names_the_outages_that_a_stay_objective_tolerates() -> None:
+    """Otherwise it would read as if no outage were allowed."""
+    stay = Objective(id="writes", form="stay", indicator="writes", during="hold", tolerate=Duration.parse("2s"))
+    assert "not counting outages of up to 2s" in stay.type.describe(stay)

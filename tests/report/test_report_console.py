@@ -21,6 +21,7 @@ from meshkit_chaos.report import event_descriptions
 from meshkit_chaos.report.console import ProgressFormatter, format_verdict_table
 from meshkit_chaos.report.live_progress_state import Progress, advance_clock, apply_entry
 from meshkit_chaos.report.live_view import LiveView
+from meshkit_chaos.report.scenario_row_key_facts import find_key_measurement
 from meshkit_chaos.report.shared_labels_and_formats import find_run_hint
 from meshkit_chaos.run_journal import events as ev
 from thoroughness import examples
@@ -190,3 +191,12 @@ def test_indicators_are_kept_by_name() -> None:
         changed = ev.IndicatorChanged(indicator="a", state=state, detail="")
         progress = apply_entry(progress, ev.Entry(seq=0, t=0, event=changed))
     assert progress.indicators == (("a", "good"),)
+
+
+def test_a_failure_shows_no_time_of_a_passed_objective() -> None:
+    """An objective can fail without a measurement, for example because data was lost."""
+    invocation = build.mixed_invocation().invocation
+    passed = next(one for one in invocation.scenarios if one.verdict == "pass")
+    runs = [run for run in invocation.runs if run.scenario == passed.scenario]
+    assert find_key_measurement(passed, runs) is not None
+    assert find_key_measurement(structs.replace(passed, verdict="fail"), runs) is None

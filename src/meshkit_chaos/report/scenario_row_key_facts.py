@@ -25,7 +25,7 @@ class KeyMeasurement(Struct, frozen=True):
 
 
 def find_key_measurement(repetition: Repetition, runs: Iterable[Verdict]) -> KeyMeasurement | None:
-    """Return the measured finding that best explains a scenario's verdict, or None if nothing was measured.
+    """Return the measured finding that best explains a scenario's verdict, or None if there is none.
 
     It is the most urgent one and, among equals, the one that uses the largest share of its limit.
     """
@@ -43,6 +43,8 @@ def find_key_measurement(repetition: Repetition, runs: Iterable[Verdict]) -> Key
         return finding.verdict != repetition.verdict, URGENCY[finding.verdict], -limit_usage(finding)
 
     run, finding, measured = min(candidates, key=rank)
+    if (repetition.verdict, finding.verdict) == ("fail", "pass"):
+        return None  # a time within its limit would contradict the verdict beside it
     return KeyMeasurement(finding, measured, run, len(candidates))
 
 

@@ -131,7 +131,10 @@ def _describe_recover(objective: Objective) -> str:
 
 def _describe_stay(objective: Objective) -> str:
     """Describe in words a ``stay`` objective, which requires an indicator to stay good during a phase of the run."""
-    return f"{objective.indicator} stays good during {objective.during} (may be bad for {objective.allowed} of the time)"
+    budget = f"may be bad for {objective.allowed} of the time"
+    if objective.tolerate and objective.tolerate.ns:
+        budget += f", not counting outages of up to {objective.tolerate}"
+    return f"{objective.indicator} stays good during {objective.during} ({budget})"
 
 
 def _describe_always(objective: Objective) -> str:
