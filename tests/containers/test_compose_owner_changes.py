@@ -282,3 +282,34 @@ def test_a_run_that_the_watchdog_has_closed_stays_closed(corner: Sandbox, engine
         wait_for(lambda: not corner.alive(), within=120, what="the watchdog exits")
         engine.docker("kill", "staging-other-1")
         assert corner.command("recover", str(run.out), within=240)[0] == 0
+
+
+def test_a_run_that_was_recovered_without_its_journal_stays_closed(corner: Sandbox, engine: PrivateEngine) -> None:
+    """The journal turns up after the owner has stopped the run's target."""
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {IDLE}}}"):
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 60s}", RECOVERS)
+        run = corner.run("trial")
+        wait_for_event(run, ev.EffectObserved)
+        kill_together(run.process.pid, run.watchdog)
+        run.ended(within=60)
+        moved = run.out.rename(corner.folder / "moved")
+        assert corner.command("recover", "mesh", within=180)[0] == 0
+        engine.docker("kill", "staging-a-1")
+        assert corner.command("recover", str(moved), within=180)[0] == 0
+        assert engine.inspect("staging-a-1")["State"]["Status"] == "exited"
+
+
+def test_a_run_that_a_guard_rail_aborts_waits_for_health_checks(corner: Sandbox, engine: PrivateEngine) -> None:
+    """Docker reports the damage only after the rollback."""
+    service = shell_service("true", "healthcheck: {test: [CMD, busybox, test, '!', -e, /sick], interval: 6s, retries: 2}")
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {service}}}") as compose:
+        run_checked(*compose, "up", "--wait")
+        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 60s}", RECOVERS)
+        file = corner.folder / "chaos-scenarios.yaml"
+        file.write_text(file.read_text().replace("steps:", "guard_rails: [{indicator: answers, bad_for: 3s}], steps:"))
+        run = corner.run("trial")
+        wait_for_event(run, ev.EffectObserved)
+        engine.docker("exec", "staging-b-1", "busybox", "touch", "/sick")
+        assert (run.ended(within=180), "guard rail" in run.said()) == (3, True), run.said()
+        engine.docker("exec", "staging-b-1", "busybox", "rm", "/sick")
+        wait_for(lambda: not corner.alive(), within=300, what="the watchdog exits")

@@ -22,7 +22,6 @@ from meshkit_chaos.run.rollback_after_crash import (
     RecoveryResult,
     lease_for_recovery,
     mark_accepted,
-    mark_recovered,
 )
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo.probe import ReadyCheck
@@ -61,7 +60,7 @@ async def recover_without_journal(folder: Path, run_folder: Path, *, known_dirty
         finally:
             await environment.close()
         if not result.left:
-            mark_recovered(folder)
+            mark_accepted(folder)  # a journal that turns up later must not cause another rollback
         return result
 
 
