@@ -15,7 +15,7 @@ from random import Random
 
 import pytest
 from cluster_access import eventually, output_of, process_status
-from echo_system import EchoSystem, step, workload
+from echo_system import EchoSystem, container, step, workload
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 HOLD_S, LEVER_TIMEOUT_S, LEASE_S = 3, 15, 30
@@ -281,3 +281,16 @@ def test_a_dead_run_on_a_persistent_namespace_is_reported(namespace, tmp_path):
     on_another_machine(system, "recover", "copy.yaml")
     assert not has_cordon(system)
     assert system.run("env", "down", "echo") == 0, system.output
+
+
+@pytest.mark.nightly
+def test_recover_finds_a_crash_loop_that_no_runner_saw(namespace):
+    """After the runner's death, the other member serves for 20 seconds at a time."""
+    script = "python3 -m http.server 8000 & until [ -e /data/sick ]; do sleep 1; done; sleep 20; exit 1"
+    system = EchoSystem(namespace, workload(container(command=["sh", "-c", script]), replicas=2))
+    system.describe(step("pause", f"{HOLD_S}s", on=TARGET), {"wait": "30s"})
+    run_and_kill(system, FAULTS["pause"], "hold", Random(0))
+    time.sleep(LEASE_S - 20)  # the Lease expires by the first crash
+    namespace.kubectl("exec", PEER, "--", "sh", "-c", ": >/data/sick")
+    eventually(lambda: namespace.get("pod", PEER)["status"]["containerStatuses"][0]["restartCount"], what="a crash", within=60)
+    assert (system.run("recover", "out", "--wait=1m"), f"{PEER} keeps crashing" in system.output) == (3, True), system.output

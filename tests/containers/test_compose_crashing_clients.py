@@ -6,6 +6,7 @@ import pytest
 from lab_runs import Sandbox, wait_for
 from private_docker_engine import PrivateEngine, run_checked
 from small_compose_project import MESH, STAGING, mesh_of, running_project, shell_service, write_scenario
+from test_compose_crashes import kill_together, wait_for_event
 from test_compose_rollback import IDLE
 
 from meshkit_chaos.run_journal import events as ev
@@ -78,3 +79,20 @@ def test_a_crash_loop_after_the_run_is_dirty(corner: Sandbox, member: str, worke
             run_checked(*compose, "up", "--detach", "--force-recreate", "--timeout=0")
             assert corner.command("recover", "mesh", "--wait=2m", within=200)[0] == 0
             wait_for(lambda: not corner.alive(), within=120, what="the watchdog exits")
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(("crash", "code"), [("exit 1", 3), ("exit 0", 3), ("rm /sick; exit 1", 0)])
+def test_recover_finds_a_crash_loop_that_no_runner_saw(corner: Sandbox, engine: PrivateEngine, crash: str, code: int) -> None:
+    """The member is up for ten seconds at a time. A single crash is no loop."""
+    member = shell_service(f"until test -e /sick; do sleep 1; done; sleep 10; {crash}", "restart: always")
+    with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {member}}}"):
+        write_scenario(corner.folder, "{fault: pause, target: {names: [a]}, hold: 60s}", "{recover: answers, within: 15s}")
+        run = corner.run("trial")
+        wait_for_event(run, ev.EffectObserved)
+        kill_together(run.process.pid, run.watchdog)
+        run.ended(within=60)
+        engine.docker("exec", "staging-b-1", "busybox", "touch", "/sick")
+        wait_for(lambda: engine.inspect("staging-b-1")["RestartCount"], within=60, what="the member crashes")
+        found, output = corner.command("recover", "mesh", within=200)
+        assert (found, "b keeps crashing" in " ".join(output.split())) == (code, bool(code)), output

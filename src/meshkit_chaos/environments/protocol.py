@@ -277,10 +277,11 @@ class ReportsIncidents(Protocol):
 class RestartsCrashes(Protocol):
     """An environment that restarts crashed containers itself, so that one in a crash loop is up from time to time."""
 
-    async def read_restarts(self, names: Collection[str]) -> dict[str, tuple[int, bool]]:
+    async def read_restarts(self, names: Collection[str], *, restarted: Collection[str] = ()) -> dict[str, tuple[int, bool]]:
         """Return the restart count of each named container that has restarted, and whether it is up.
 
-        Other containers that began to crash during the run may be included.
+        Other containers that began to crash during the run may be included. The ``restarted`` members are included if the
+        platform's own status shows a crash.
         """
         ...
 

@@ -21,14 +21,19 @@ _TIMEOUT_S: Final = 100
 _POLL_INTERVAL_S: Final = 1
 
 
-async def describe_crash_loops(environment: Environment, suspects: Collection[str]) -> tuple[str, ...]:
-    """Watch containers that have crashed, and return a message for each that restarts twice more or never stays up."""
+async def describe_crash_loops(
+    environment: Environment, suspects: Collection[str], *, restarted: Collection[str] = ()
+) -> tuple[str, ...]:
+    """Watch containers that have crashed, and return a message for each that restarts twice more or never stays up.
+
+    The ``restarted`` members have a new process, and may have crashed while no runner was watching.
+    """
     if not isinstance(environment, RestartsCrashes):
         return ()
     try:
-        first = await environment.read_restarts(suspects)
+        first = await environment.read_restarts(suspects, restarted=restarted)
     except EnvironmentProblem as error:
-        return (f"it could not be observed: {error.message}",) if suspects else ()
+        return (f"it could not be observed: {error.message}",) if suspects or restarted else ()
     if first:
         sys.stderr.write(f"checking that {', '.join(first)} stays up for {_STABLE_S} s …\n")
     now = asyncio.get_running_loop().time

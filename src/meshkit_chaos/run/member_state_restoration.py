@@ -237,7 +237,9 @@ class MemberRestorer:
             self._record_event(ev.FingerprintTaken(when="after", members=after))
             if self._owner_changes is not None:
                 self._owner_changes.note_verification(after, at=self._clock.monotonic_ns())
-        differences = differences or await describe_crash_loops(self._environment, find_crash_suspects(self._record))
+        if after is not None and not differences:
+            restarted = [name for name, was in (self._before or {}).items() if after.get(name, was).identity != was.identity]
+            differences = await describe_crash_loops(self._environment, find_crash_suspects(self._record), restarted=restarted)
         self._record_event(ev.EnvironmentVerified(clean=not differences, differences=differences))
         return differences
 

@@ -402,12 +402,13 @@ class ComposeEnvironment:
     async def ping_gateway(self) -> None:
         await self.containers.engine.request("GET", "/_ping")
 
-    async def read_restarts(self, names: Collection[str]) -> dict[str, tuple[int, bool]]:
+    async def read_restarts(self, names: Collection[str], *, restarted: Collection[str] = ()) -> dict[str, tuple[int, bool]]:
         """Return the restart counts and states of the named containers, and of those that began to crash during the run."""
         return {
             name: (one.restarts, one.up)
             for name, one in (await self.containers.all()).items()
-            if one.restarts and (name in names or one.restarts > self._restarts_before.get(name, one.restarts))
+            if one.restarts  # Docker counts only restarts by its policy
+            and (name in names or name in restarted or one.restarts > self._restarts_before.get(name, one.restarts))
         }
 
     async def next_outside_change(self) -> ProblemNoted:

@@ -26,7 +26,12 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import require_memory_for_helpers
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods, redirect_requests
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import (
+    MemberPod,
+    WorkloadPods,
+    last_exit_was_a_crash,
+    redirect_requests,
+)
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
 from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import load_pinned_context, resolve_settings
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_problems
@@ -418,16 +423,17 @@ class KubernetesEnvironment:
 
         return open_client(workload, self._checker.workload_access())
 
-    async def read_restarts(self, names: Collection[str]) -> dict[str, tuple[int, bool]]:
+    async def read_restarts(self, names: Collection[str], *, restarted: Collection[str] = ()) -> dict[str, tuple[int, bool]]:
         """Return the restart counts and states of the named containers, and of those that crashed during the run."""
         incidents = self.scope.incidents
-        pods = await self.scope.pods.fetch_pods() if names else self.scope.pods.last
+        pods = await self.scope.pods.fetch_pods() if names or restarted else self.scope.pods.last
         members = {(pod.uid, pod.container): member for member, pod in pods.items()}
         found = {}
         for pod in pods.values():
             for status in pod.long_running_statuses:
                 name = members.get((pod.uid, status["name"]), f"{pod.name}/{status['name']}")
-                if status.get("restartCount") and (name in names or incidents.has_crashed(pod, status)):
+                crashed = incidents.has_crashed(pod, status) or (name in restarted and last_exit_was_a_crash(status))
+                if status.get("restartCount") and (name in names or crashed):
                     found[name] = (status["restartCount"], "running" in status["state"])
         return found
 

@@ -26,6 +26,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import Kuberne
 DOWN: Final = MemberState(up=False, paused=False)
 HELD_SUFFIX: Final = "#held-by-meshkit-chaos"
 """Makes an image name invalid, so that the kubelet neither starts the container nor contacts a registry."""
+_SIGTERM_EXIT_CODE: Final = 143
 SIGKILL_EXIT_CODE: Final = 137
 _SLOTS_FILE: Final = "slots.json"
 _REDIRECT: Final[ContextVar[OverlappingPod | None]] = ContextVar("redirect", default=None)
@@ -319,6 +320,15 @@ def redirect_requests(pod: OverlappingPod) -> Iterator[None]:
         yield
     finally:
         _REDIRECT.reset(token)
+
+
+def last_exit_was_a_crash(status: KubeObject) -> bool:
+    """Return whether a container last exited in a way that no fault's signal explains."""
+    return any(
+        end.get("reason") == "OOMKilled"
+        or (end.get("reason") != "StartError" and end["exitCode"] not in {0, SIGKILL_EXIT_CODE, _SIGTERM_EXIT_CODE})
+        for end in container_exits(status)[-1:]
+    )
 
 
 def container_exits(status: KubeObject) -> list[KubeObject]:
