@@ -94,5 +94,5 @@ def test_recover_finds_a_crash_loop_that_no_runner_saw(corner: Sandbox, engine: 
         run.ended(within=60)
         engine.docker("exec", "staging-b-1", "busybox", "touch", "/sick")
         wait_for(lambda: engine.inspect("staging-b-1")["RestartCount"], within=60, what="the member crashes")
-        found, output = corner.command("recover", "mesh", within=200)
-        assert (found, "b keeps crashing" in " ".join(output.split())) == (code, bool(code)), output
+        found, *output = corner.command("recover", "mesh", within=200)
+        assert (found, "b keeps crashing" in " ".join("".join(output).split())) == (code, bool(code)), output
