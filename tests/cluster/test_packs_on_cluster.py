@@ -99,6 +99,17 @@ def check_scenario(namespace: Namespace, account: Path, file: Path, scenario: di
     return verdict["verdict"] in allowed, f"{verdict['verdict']}; truth: {'; '.join(map(' '.join, rows))}{reasons}"
 
 
+def check_with_one_repeat(namespace: Namespace, account: Path, file: Path, scenario: dict) -> tuple[bool, str]:
+    """Repeat a run that had no verdict because the runner or a port-forward stalled. A wrong pass or fail is final."""
+    agrees, text = check_scenario(namespace, account, file, scenario)
+    out = file.parent / scenario["id"]
+    if agrees or not text.startswith("inconclusive") or "because no result for" not in out.with_suffix(".log").read_text():
+        return agrees, text
+    sys.stderr.write(f"repeating {out.name}: {text}\n")
+    out.rename(out.with_suffix(".stalled"))
+    return check_scenario(namespace, account, file, scenario)
+
+
 def check_file(namespace: Namespace, file: Path, *, tag: str = "") -> None:
     document, wrong = yaml.safe_load(file.read_text()), []
     if DIRECT:
@@ -107,7 +118,7 @@ def check_file(namespace: Namespace, file: Path, *, tag: str = "") -> None:
     with least_privilege(namespace, file.parent, f"--file={file}", *([f"--tag={tag}"] if tag else [])) as account:
         for scenario in document["scenarios"]:
             if tag in {"", *scenario.get("tags", ())} and re.search(SELECTED, scenario["id"]):
-                agrees, text = check_scenario(namespace, account, file, document.get("defaults", {}) | scenario)
+                agrees, text = check_with_one_repeat(namespace, account, file, document.get("defaults", {}) | scenario)
                 sys.stderr.write(f"{'ok' if agrees else 'WRONG'} {scenario['id']}: {text}\n")
                 wrong += [] if agrees else [scenario["id"]]
     assert not wrong
