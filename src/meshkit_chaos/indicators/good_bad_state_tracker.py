@@ -130,7 +130,7 @@ class IndicatorTracker:
             self._gaps.record_gaps(storage.rounds_of, a_round, facts)
         if not self._other_sources:
             return self._round_evaluator.at(storage, a_round, facts)
-        known = {source: _last_round_before(storage.rounds_of(source), a_round.end) for source in self._other_sources}
+        known = {source: _last_round_before(storage.rounds_of(source), a_round) for source in self._other_sources}
         if reason := self._check_other_sources(known, a_round, facts):
             return unknown_point(a_round, reason)
         starts = [one.start for one in known.values() if one is not None]
@@ -147,7 +147,7 @@ class IndicatorTracker:
         for source, last in last_rounds.items():
             if last is None:
                 return f"no sample from {source!r} yet"
-            probe, age = self._probes[source], a_round.end - last.end
+            probe, age = self._probes[source], a_round.start - last.end
             if age > probe.timeout.ns + _MAX_MISSED_ROUNDS * probe.every.ns:
                 return f"the last sample from {source!r} is {format_duration(age)} old"
             if reason := explain_incomplete_round(last, expected_absent_members(facts.windows, last)):
@@ -328,10 +328,13 @@ def _exceeds_threshold(increase: float, band: Band) -> bool:
     return band.assess(increase) == "bad" and (band.assess(0) == "good" or increase > band.value)
 
 
-def _last_round_before(rounds: Sequence[Round], end: int) -> Round | None:
-    """Return the last scrape or probe round that finished before the time ``end``, if any."""
-    index = bisect_right(rounds, end, key=lambda one: one.tick)
-    while index and rounds[index - 1].end >= end:
+def _last_round_before(rounds: Sequence[Round], evaluated: Round) -> Round | None:
+    """Return the round of another probe that a query reads during the round ``evaluated``, if any.
+
+    A query cannot see a round that was due later, even if that round finished first.
+    """
+    index = bisect_right(rounds, evaluated.tick, key=lambda one: one.tick)
+    while index and rounds[index - 1].end >= evaluated.end:
         index -= 1
     return rounds[index - 1] if index else None
 
