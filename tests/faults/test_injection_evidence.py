@@ -7,6 +7,7 @@ import pytest
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState, PacketCounts, ParameterValue, Reading
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.run.active_injections import ActiveInjections
 
 SECOND = 10**9
 UP = MemberState(up=True, paused=False, identity="first")
@@ -110,3 +111,16 @@ def test_only_an_allowed_exit_may_end_a_pause(may_exit: tuple[str, ...], up: boo
     proof.observe({"m": MemberState(up=True, paused=True, identity="first")}, now=0)
     proof.observe({"m": MemberState(up=up, paused=False, identity=identity)}, now=SECOND)
     assert proof.members["m"].lost != (exited and "m" in may_exit)
+
+
+@pytest.mark.parametrize("kind", ["kill", "stop", "pause"])
+def test_an_overtaken_observation_does_not_end_a_fault(kind: str) -> None:
+    """Of two concurrent observations, the older one arrives last. Only one that begins later can show the fault's end."""
+    active = ActiveInjections(environment=None)
+    proof = active.proofs["fault"] = InjectionProof(CATALOGUE[kind], make_proof(kind).aim, {"m": UP})
+    began = active.revision
+    active.observe({"m": MemberState(up=kind == "pause", paused=kind == "pause", identity=UP.identity)}, revision=began, now=1)
+    active.observe({"m": UP}, revision=began, now=2)
+    assert not proof.members["m"].lost
+    active.observe({"m": UP}, revision=active.revision, now=3)
+    assert proof.members["m"].lost

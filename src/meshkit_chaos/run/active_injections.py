@@ -29,7 +29,7 @@ class ActiveInjections:
         self._environment = environment
         self.proofs: dict[str, InjectionProof] = {}
         self.revision = 0
-        """Grows whenever levers finish acting. Read it before an observation, and pass it to ``observe``."""
+        """Grows whenever an action finishes or takes effect. Read it before an observation, and pass it to ``observe``."""
         self.only_reverts_remain = False
         self.not_awaited: set[str] = set()
         """The members that were started without a wait for their readiness, which the final verification must check."""
@@ -45,8 +45,11 @@ class ActiveInjections:
             yield
         finally:
             self._changing -= Counter(members)
-            self.revision += 1
-            self._changed_at |= dict.fromkeys(members, self.revision)
+            self._note_change(members)
+
+    def _note_change(self, members: Collection[str]) -> None:
+        self.revision += 1
+        self._changed_at |= dict.fromkeys(members, self.revision)
 
     def observe(self, states: States, *, revision: int, now: int) -> None:
         """Add observed member states to the evidence of whether each active injection took effect.
@@ -57,7 +60,11 @@ class ActiveInjections:
         changing = {*self._changing, *(member for member, changed_at in self._changed_at.items() if changed_at > revision)}
         for proof in self.proofs.values():
             others = [other for other in self.proofs.values() if other is not proof]
+            pending = [member for member, one in proof.members.items() if not one.confirmed]
             proof.observe(states, now=now, others=others, changing=changing)
+            # An effect can appear after its action has returned, so a slower observation may still show the earlier state.
+            if confirmed := [member for member in pending if proof.members[member].confirmed]:
+                self._note_change(confirmed)
 
     def has_changed(self, member: str, revision: int) -> bool:
         """Return whether an action on the member is in progress, or has finished since ``revision``."""
