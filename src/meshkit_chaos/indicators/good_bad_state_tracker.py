@@ -119,7 +119,7 @@ class IndicatorTracker:
         if self._parse_error:
             return unknown_point(a_round, self._parse_error)
         if self._round_evaluator is None:
-            evaluator = Evaluator(self._query, facts.settings(self.source), PrometheusView(self._query, facts.scrape_config))
+            evaluator = self._build_evaluator(facts)
             every = {one: self._probes[one].every.ns if one in self._probes else facts.scrape_every for one in self.sources}
             if any(find_lookbacks(self._query.root)) and all(every.values()):
                 self._gaps = RangeGaps(self._indicator, evaluator, every, self._probes)
@@ -133,11 +133,30 @@ class IndicatorTracker:
         known = {source: _last_round_before(storage.rounds_of(source), a_round) for source in self._other_sources}
         if reason := self._check_other_sources(known, a_round, facts):
             return unknown_point(a_round, reason)
-        starts = [one.start for one in known.values() if one is not None]
-        point = self._round_evaluator.at(_TruncatedStorage(storage, known, self._probes), a_round, facts)
+        others = [one for one in known.values() if one is not None]
+        view = _TruncatedStorage(storage, known, self._probes)
+        point = self._round_evaluator.at(view, a_round, facts)
         if point is None:
             return None
-        return replace(point, start=min(point.start, *starts))
+        oldest = min(others, key=lambda one: one.tick)
+        all_began = all(storage.rounds_of(source)[0].tick <= oldest.tick for source in self.sources)
+        if all_began and self._changed_since(oldest, point, view, facts):
+            reason = f"it changed, and the probe {oldest.source!r} has not been sampled since; lower that probe's `every`"
+            return replace(unknown_point(a_round, reason), lost=point.state == "good")
+        return replace(point, start=min(point.start, *(one.start for one in others)))
+
+    def _build_evaluator(self, facts: JournalFacts) -> Evaluator:
+        return Evaluator(self._query, facts.settings(self.source), PrometheusView(self._query, facts.scrape_config))
+
+    def _changed_since(self, oldest: Round, point: IndicatorPoint, storage: Storage, facts: JournalFacts) -> bool:
+        """Return whether a state differs from that at the time of its oldest input.
+
+        Values from before and after a change can combine to a state that the system never had.
+        """
+        if self._indicator.kind != "state" or point.state == "unknown" or oldest.tick == point.tick:
+            return False
+        assessor = Assessor(self._indicator, self._build_evaluator(facts))
+        return assessor.at(storage, oldest.tick).state != assessor.at(storage, point.tick).state
 
     def _check_other_sources(self, last_rounds: Mapping[str, Round | None], a_round: Round, facts: JournalFacts) -> str:
         """Return why one of the additional probes that the indicator's query reads is unusable, or an empty string.
