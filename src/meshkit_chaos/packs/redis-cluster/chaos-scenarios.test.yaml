@@ -31,6 +31,9 @@ tests:
     expect: {verdict: fail, objective: stay-everything}
   - scenario: replica-killed
     world: {leader back after: 0s, out of order: {after: revert, for: 7s}}
+    expect: pass
+  - scenario: replica-killed
+    world: {leader back after: 0s, out of order: {after: revert, for: 12s}}
     expect: {verdict: fail, objective: recover-replicated}
 
   - name: only the keys of the lost third are away

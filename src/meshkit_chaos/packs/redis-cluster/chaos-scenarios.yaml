@@ -119,7 +119,8 @@ scenarios:
       - {fault: kill, id: crash, target: {role: replica, count: 1}, hold: 5s}
     objectives:
       - {stay: everything, during: hold, tolerate: 500ms}
-      - {recover: replicated, within: 5s, disturbance: optional}
+      # By default, Redis 7 waits five seconds before a full synchronisation (repl-diskless-sync-delay).
+      - {recover: replicated, within: 10s, disturbance: optional}
 
   - id: third-lost
     title: When a master and its replica crash, the other two thirds of the keys can still be written

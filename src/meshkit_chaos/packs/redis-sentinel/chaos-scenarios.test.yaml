@@ -49,6 +49,9 @@ tests:
     expect: {verdict: fail, objective: stay-one-writer}
   - scenario: replica-killed
     world: {leader back after: 0s, out of order: {after: revert, for: 7s}}
+    expect: pass
+  - scenario: replica-killed
+    world: {leader back after: 0s, out of order: {after: revert, for: 12s}}
     expect: {verdict: fail, objective: recover-replicated}
 
   - {scenario: upgrade, world: {leader back after: 1s}, expect: pass}

@@ -169,7 +169,8 @@ scenarios:
       - {fault: kill, id: crash, target: {role: replica, count: 1}, hold: 4s}
     objectives:
       - {stay: one-writer, during: hold, tolerate: 500ms}
-      - {recover: replicated, within: 5s, disturbance: optional}
+      # By default, Redis 7 waits five seconds before a full synchronisation (repl-diskless-sync-delay).
+      - {recover: replicated, within: 10s, disturbance: optional}
 
   - id: upgrade
     title: While all servers and Sentinels are restarted in turn, writes never pause for more than three seconds, and none is lost
