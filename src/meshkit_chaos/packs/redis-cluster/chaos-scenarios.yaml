@@ -1,7 +1,7 @@
 # Node failures in Redis Cluster. Based on https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/
 #   meshkit-chaos run --tag smoke
 #   meshkit-chaos run
-# The keys a, b and c each belong to a different master, so writing all three covers the whole cluster.
+# The keys chaos:{a}, chaos:{b} and chaos:{c} belong to different masters, so together they cover the whole cluster.
 version: 1
 environment: redis-cluster.yaml
 
@@ -20,7 +20,7 @@ indicators:
     probe:
       tcp:
         address: ${member.host}:${member.port.client}
-        send: "${var.login}SET a 1\r\nPING\r\n"
+        send: "${var.login}SET chaos:{a} 1\r\nPING\r\n"
         expect: "+OK\r\n+PONG"
         until: +PONG
       timeout: 500ms
@@ -30,7 +30,7 @@ indicators:
     probe:
       tcp:
         address: ${member.host}:${member.port.client}
-        send: "${var.login}SET b 1\r\nPING\r\n"
+        send: "${var.login}SET chaos:{b} 1\r\nPING\r\n"
         expect: "+OK\r\n+PONG"
         until: +PONG
       timeout: 500ms
@@ -41,7 +41,7 @@ indicators:
     probe:
       tcp:
         address: ${member.host}:${member.port.client}
-        send: "${var.login}SET c 1\r\nPING\r\n"
+        send: "${var.login}SET chaos:{c} 1\r\nPING\r\n"
         expect: "+OK\r\n+PONG"
         until: +PONG
       timeout: 500ms

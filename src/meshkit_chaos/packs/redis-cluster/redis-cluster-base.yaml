@@ -33,13 +33,13 @@ roles:
   master-of-b:                        # the master that owns the slot of key b, and one third of all slots
     tcp:
       address: ${member.host}:${member.port.client}
-      send: "${var.login}SET b 1\r\nPING\r\n"
+      send: "${var.login}SET chaos:{b} 1\r\nPING\r\n"
       expect: "+OK\r\n+PONG"
       until: +PONG
   has-b:                              # that master and its replica
     tcp:
       address: ${member.host}:${member.port.client}
-      send: "${var.login}READONLY\r\nGET b\r\nPING\r\n"
+      send: "${var.login}READONLY\r\nGET chaos:{b}\r\nPING\r\n"
       expect: "$1\r\n"
       until: +PONG
   replica:
