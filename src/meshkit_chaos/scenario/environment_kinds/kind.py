@@ -48,6 +48,8 @@ class EnvironmentKind:
     """Whether the platform checks its members itself, so that a probe can set ``ready``."""
     reports_exits_late = False
     """Whether the exit of a member is reported after an unknown delay, so that a hold may begin before it is recorded."""
+    helpers_share_limits = False
+    """Whether a member's CPU limit also slows the helpers that inject other faults into it."""
     has_unlisted_services = False
     """Whether network faults can cover services that the environment file does not list."""
     places_members = False

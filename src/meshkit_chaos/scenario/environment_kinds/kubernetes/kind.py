@@ -47,6 +47,7 @@ class KubernetesKind(EnvironmentKind):
     reports_readiness = True
     places_members = True
     reports_exits_late = True
+    helpers_share_limits = True
     look_every_s = 1.0
     teardown_within = Duration(300 * 10**9)
 
