@@ -43,8 +43,8 @@ def find_key_measurement(repetition: Repetition, runs: Iterable[Verdict]) -> Key
         return finding.verdict != repetition.verdict, URGENCY[finding.verdict], -limit_usage(finding)
 
     run, finding, measured = min(candidates, key=rank)
-    if (repetition.verdict, finding.verdict) == ("fail", "pass"):
-        return None  # a time within its limit would contradict the verdict beside it
+    if repetition.verdict == "fail" and finding.verdict != "fail":
+        return None  # another objective's time would read as the cause of the failure
     return KeyMeasurement(finding, measured, run, len(candidates))
 
 
