@@ -30,13 +30,12 @@ from meshkit_chaos.environments.kinds.compose.fault_requirements import (
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     open_containers,
     project_name_for_marker,
-    project_name_of,
     resolve_state,
 )
 from meshkit_chaos.environments.kinds.compose.logs import collect_container_logs
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
-from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
+from meshkit_chaos.environments.kinds.compose.restart_risks import describe_existing_data, find_restart_risks
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
@@ -220,22 +219,11 @@ async def _review(plans: Sequence[Plan]) -> DeploymentReview:
                 found = await _require_containers(engine, state)
                 open_containers(engine, state).require_all_replicas_listed(found)
                 risks = await find_restart_risks(engine, found, [spec.name for spec in state.members if not spec.once], plans)
-                return DeploymentReview(warnings=[_describe_existing_data(state, found), *risks])
+                return DeploymentReview(warnings=[describe_existing_data(state, found), *risks])
             survey = await survey_project(engine, state, ComposeProject(state, dry_run=True), plans)
         except EnvironmentProblem as error:
             return DeploymentReview(problems=[error.with_hint])
     return DeploymentReview(problems=[one.with_hint for one in survey.problems], warnings=survey.warnings, notes=survey.notes)
-
-
-def _describe_existing_data(state: EnvironmentState, found: Mapping[str, Container]) -> str:
-    places = {
-        mount.get("Name") or mount["Source"] for one in found.values() for mount in one.facts["Mounts"] or () if mount["RW"]
-    }.difference(*(one.anonymous_volumes for one in found.values()))
-    return (
-        f"scenarios use the containers of the project {project_name_of(state)} as they are, so each inherits the data of the "
-        f"earlier ones{', also in ' if any(places) else ''}{', '.join(sorted(filter(None, places)))}. "
-        "Whatever probes and role checks write stays there too, and a killed member loses what it kept only in memory"
-    )
 
 
 async def _require_containers(engine: DockerEngine, state: EnvironmentState) -> dict[str, Container]:

@@ -54,7 +54,7 @@ from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLin
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_survey import Survey
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
-from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
+from meshkit_chaos.environments.kinds.compose.restart_risks import describe_existing_data, find_restart_risks
 from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.kinds.driver import require_supported_faults
@@ -213,7 +213,8 @@ class ComposeEnvironment:
             self._restarts_before = {name: one.restarts for name, one in found.items() if one.is_stable}
             if self._settings.project:
                 self._warnings = await find_restart_risks(self.containers.engine, found, self._specs, [plan])
-                sys.stderr.writelines(f"warning: {line}\n" for line in self._warnings)
+                warnings = (describe_existing_data(self.state, found), *self._warnings)
+                sys.stderr.writelines(f"warning: {line}\n" for line in warnings)
             await prepare_helper_image(self.containers.engine, self._settings.helper_image, plan, persistent=True)
         except EnvironmentProblem as error:
             hint = f"run `meshkit-chaos env down {self.state.id}`, and then `env up` again"

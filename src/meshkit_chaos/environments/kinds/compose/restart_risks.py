@@ -9,8 +9,10 @@ from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.fault_requirements import uses_action
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
+from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_of
 from meshkit_chaos.environments.kinds.compose.shared_data import backing_directory
 from meshkit_chaos.environments.kinds.compose.stale_bind_mounts import check_bind_mounts
+from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import InjectNode, Plan
 from meshkit_chaos.plan.step_compiler import fault_steps
@@ -31,6 +33,18 @@ async def find_restart_risks(
         bound = {one["Name"]: backing_directory(one["Options"] or {}) for one in volumes}
         warnings += check_bind_mounts(_with_sidecars(containers, members), bound)
     return warnings
+
+
+def describe_existing_data(state: EnvironmentState, found: Mapping[str, Container]) -> str:
+    """Return the warning that faults act on the real data of a running project."""
+    places = {
+        mount.get("Name") or mount["Source"] for one in found.values() for mount in one.facts["Mounts"] or () if mount["RW"]
+    }.difference(*(one.anonymous_volumes for one in found.values()))
+    return (
+        f"scenarios use the containers of the project {project_name_of(state)} as they are, so each inherits the data of the "
+        f"earlier ones{', also in ' if any(places) else ''}{', '.join(sorted(filter(None, places)))}. "
+        "Whatever probes and role checks write stays there too, and a restarted member loses what it kept only in memory"
+    )
 
 
 def _describe_lasting_limits(members: Mapping[str, Container], plans: Collection[Plan]) -> Iterator[str]:
