@@ -186,3 +186,31 @@ def test_the_end_of_a_huge_log_is_kept(tmp_path: Path, engine: PrivateEngine) ->
 
     assert {event.path for event in asyncio.run(work()) if event.truncated} == {"logs/a/a.log", "logs/b/b.log"}
     assert all((tmp_path / f"logs/{name}/{name}.log").read_text().endswith("THE END\n") for name in scripts)
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("worker", ["sleep 777", "busybox sleep 778 | busybox cat"], ids=["one", "children"])
+@pytest.mark.parametrize("before_revert", ["pause", "pause unpause pause"])
+def test_a_paused_process_is_resumed_inside_a_paused_container(
+    tmp_path: Path, engine: PrivateEngine, worker: str, before_revert: str
+) -> None:
+    """The owner, or ``docker commit``, has paused the whole container when the fault is reverted."""
+    a = shell_service(f"busybox sh -c '{worker}; true' worker & true")
+    pause = Impose(member="a", condition=ProcessHit(act="pause", arguments=" worker$"), layer="it", lasting=Duration(0))
+
+    def has_stopped_process() -> bool:
+        return any(
+            line.split()[1][0] == "T" for line in engine.docker("top", engine.container("a"), "-o", "pid,stat").splitlines()
+        )
+
+    async def work() -> None:
+        async with deployed(tmp_path, mesh_of("[a]"), f"services: {{a: {a}}}") as mesh:
+            await mesh.pull(pause)
+            assert has_stopped_process()
+            for action in before_revert.split():
+                engine.docker(action, engine.container("a"))
+            await mesh.pull(Lift(member="a", condition="hit-process", layer="it"))
+            engine.docker("unpause", engine.container("a"))
+            assert not has_stopped_process()
+
+    asyncio.run(work())

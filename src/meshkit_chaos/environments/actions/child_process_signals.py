@@ -67,6 +67,8 @@ class ProcessHitHandler:
 
         If the supervisor does not do so in time, the whole member is ended.
         """
+        # A stopped process does not show as stopped while its container is paused, so every target gets the signal.
+        await context.processes.send(await context.processes.still_alive(_load_targets(context)), signal.SIGCONT)
         await _signal_and_wait(context, _load_targets(context), signal.SIGCONT)
         if condition.act == "pause" or not _load_targets(context):
             return
