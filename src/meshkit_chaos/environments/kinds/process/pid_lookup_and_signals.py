@@ -82,6 +82,9 @@ class MemberProcesses:
         waited = 0.0
         while True:
             found = self.running().get(member, ())
+            if signum == signal.SIGCONT:  # a SIGSTOP can still be pending, for example during disk I/O
+                for process in found:
+                    process_lookup_by_marker.signal_process(process, signum)
             pending = [process for process in found if not signal_took_effect(process, signum)]
             if not pending:
                 if not found:
