@@ -1,6 +1,7 @@
 """Tests of how a real server's response to an operation is classified."""
 
 import asyncio
+import contextlib
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -67,9 +68,12 @@ def test_data_between_two_requests_is_no_response(notice, connections):
 
     async def answer(reader, writer):
         writers.append(writer)
-        while request := await reader.read(4096):
-            writer.write(b"YES %s\n" % request)
-        writer.close()
+        with (
+            contextlib.closing(writer),
+            contextlib.suppress(ConnectionError),
+        ):  # the client resets a connection with unread data
+            while request := await reader.read(4096):
+                writer.write(b"YES %s\n" % request)
 
     async def read_three_times():
         async with await asyncio.start_server(answer, "127.0.0.1", 0) as server:
