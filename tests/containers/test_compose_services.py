@@ -144,6 +144,21 @@ def test_a_process_that_only_the_revert_restarts_gives_no_pass(corner: Sandbox, 
     assert (run.ended(within=180), ev.NOT_SUPERVISED in run.said()) == (code, code == 2), run.said()
 
 
+@pytest.mark.nightly
+@pytest.mark.parametrize(
+    ("fault", "policy", "option", "code"),
+    [("kill", "no", "", 2), ("stop", "on-failure", "", 2), ("kill", "always", "", 0), ("kill", "no", ", may_exit: [a]", 0)],
+)
+def test_a_member_that_exits_with_its_process_must_restart(corner: Sandbox, fault, policy, option, code) -> None:
+    """The main process exits with code 0 when its server does, which only the policy `always` repairs."""
+    a = shell_service("busybox httpd -f -p 81 -h /etc; exit 0", f"restart: '{policy}'")
+    write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {a}}}")
+    step = f"{{fault: {fault}, target: {{names: [a]}}, with: {{arguments: '^busybox httpd -f'}}, hold: 6s{option}}}"
+    write_scenario(corner.folder, step, "{recover: answers, within: 10s, settle: 1s, disturbance: optional}")
+    run = corner.run("trial")
+    assert (run.ended(within=180), ev.NOT_SUPERVISED in run.said()) == (code, code == 2), run.said()
+
+
 def test_the_reports_name_restarts_and_oom_kills(corner: Sandbox, engine: PrivateEngine) -> None:
     """Every report names the incidents of unlisted services, but not the exit that the fault caused."""
     wait = "until rm /go 2>/dev/null; do sleep 0.2; done"

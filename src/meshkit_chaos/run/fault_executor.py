@@ -587,7 +587,8 @@ class FaultExecutor:
         """
         injection = self._injections[node]
         if "hit-process" in injection.proof.fault.pulls and not kind_of(self._plan.environment).virtual:
-            known = {**injection.before, **states}
+            # A member that exited with its process keeps its old identity, so that the revert's start counts as a replacement.
+            known = injection.before | {name: state for name, state in states.items() if state.up}
             return {
                 name: known[name].identity for name in injection.intent.members if known[name].up and name not in self.may_exit
             }
