@@ -84,7 +84,10 @@ def test_a_crash_loop_after_the_run_is_dirty(corner: Sandbox, member: str, worke
 
 @pytest.mark.nightly
 @pytest.mark.parametrize(("crash", "code"), [("exit 1", 3), ("exit 0", 3), ("rm /sick; exit 1", 0)])
-def test_recover_finds_a_crash_loop_that_no_runner_saw(corner: Sandbox, engine: PrivateEngine, crash: str, code: int) -> None:
+@pytest.mark.parametrize("journal", ["kept", "lost"])
+def test_recover_finds_a_crash_loop_that_no_runner_saw(
+    corner: Sandbox, engine: PrivateEngine, crash: str, code: int, journal: str
+) -> None:
     """The member is up for ten seconds at a time. A single crash is no loop."""
     member = shell_service(f"until test -e /sick; do sleep 1; done; sleep 10; {crash}", "restart: always")
     with running_project(corner.folder, mesh_of("[a, b]", STAGING), f"services: {{a: {IDLE}, b: {member}}}"):
@@ -93,6 +96,8 @@ def test_recover_finds_a_crash_loop_that_no_runner_saw(corner: Sandbox, engine: 
         wait_for_event(run, ev.EffectObserved)
         kill_together(run.process.pid, run.watchdog)
         run.ended(within=60)
+        if journal == "lost":
+            next(corner.folder.rglob("journal.jsonl")).unlink()
         engine.docker("exec", "staging-b-1", "busybox", "touch", "/sick")
         wait_for(lambda: engine.inspect("staging-b-1")["RestartCount"], within=60, what="the member crashes")
         found, *output = corner.command("recover", "mesh", within=200)

@@ -15,6 +15,7 @@ from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.protocol import CleansUpOtherRuns, HasHealthChecks
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
+from meshkit_chaos.run.crash_loop_detection import describe_crash_loops
 from meshkit_chaos.run.fault_rollback_verification import describe_not_running, describe_not_serving, run_undo_calls
 from meshkit_chaos.run.member_state_restoration import ready_timeout_ns, undo_timeout_ns
 from meshkit_chaos.run.rollback_after_crash import (
@@ -55,6 +56,9 @@ async def recover_without_journal(folder: Path, run_folder: Path, *, known_dirty
         try:
             if not is_deployed(environment.state.description):
                 result = await _recover_attached(environment, known_dirty=known_dirty)
+                if (known_dirty or result.acted) and not result.left:
+                    looping = await describe_crash_loops(environment, (), restarted=environment.capabilities().members)
+                    result = RecoveryResult(acted=result.acted, left=(*looping, _MANUAL_REPAIR_HINT) if looping else ())
             else:
                 result = _check_deployed(await environment.observe(), folder, run_folder)
         finally:
