@@ -31,7 +31,7 @@ indicators:
     probe:
       tcp:
         address: ${member.host}:${member.port.main}
-        send: "${var.login}EXISTS kept\r\nPING\r\n"
+        send: "${var.login}EXISTS chaos:kept\r\nPING\r\n"
         expect: ":1\r\n"
         until: +PONG
       timeout: 500ms

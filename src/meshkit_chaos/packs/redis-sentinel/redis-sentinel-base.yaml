@@ -18,7 +18,7 @@ clients:
       - sh
       - -c
       - |
-        write() { for url in ${joined.urls}; do printf '%sINCR kept\n' "$LOGIN" | ${var.cli} -u "$url"; done; }
+        write() { for url in ${joined.urls}; do printf '%sINCR chaos:kept\n' "$LOGIN" | ${var.cli} -u "$url"; done; }
         until write | grep -x '[0-9][0-9]*'; do sleep 0.2; done
 
 ready:
