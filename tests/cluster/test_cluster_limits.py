@@ -117,6 +117,18 @@ def test_each_of_several_limits_counts_only_its_own_hits(namespace):
 
 
 @nightly
+def test_a_helpers_load_does_not_prove_a_cpu_limit(namespace):
+    """The member is nearly idle. Only the helper that pauses it reaches the pod's limit."""
+    limit = {"id": "limit", "fault": "cpu-pressure", "target": {"names": ["echo-0"]}, "with": {"share": "20%"}}
+    system = EchoSystem(namespace, workload(replicas=1)).describe(
+        limit, {"wait": "2s"}, step("pause", "1s"), {"revert": "limit"}
+    )
+    assert system.run("run") == 2, system.output
+    assert "never throttled" in system.output
+    assert "also slows the helper" in system.output
+
+
+@nightly
 def test_a_limit_that_cannot_be_measured_gives_no_pass(namespace):
     """Pod Security rejects the pod that reads the cgroups, and ``plan`` warns about that."""
     system = EchoSystem(namespace, workload(replicas=1), level="baseline").describe(step("cpu-pressure", share="50%"))

@@ -66,9 +66,13 @@ def test_the_script_reads_only_the_members_counters(tmp_path: Path, layout: str,
     sample = sample_of(tmp_path, LAYOUTS[layout], shell)
     empty = replace(sample, groups={})
     assert (sample.cpu_seconds(ID), sample.working_set(ID)) == (1.5, 4000)
-    assert [sample.hits_since(first, ID, resource) for first in (empty, sample) for resource in ("cpu", "memory")] == [
-        3,
-        5,
-        0,
-        0,
-    ]
+    assert [sample.throttled_periods_since(first, ID, limit=0.1) for first in (empty, sample)] == [3, 0]
+    assert [sample.memory_hits_since(first, ID) for first in (empty, sample)] == [5, 0]
+
+
+@pytest.mark.parametrize(("member_ms", "helper_ms", "periods"), [(100, 0, 10), (92, 8, 9), (2, 98, 0), (900, 100, 0)])
+def test_periods_that_a_helper_used_up_do_not_count(member_ms: int, helper_ms: int, periods: int) -> None:
+    """The pod was throttled in ten periods, each with a quota of 10 ms."""
+    pod = {"usage_usec": (member_ms + helper_ms) * 1000, "nr_throttled": 10}
+    sample = CgroupSample(60, {".": pod, ID: {"usage_usec": member_ms * 1000}})
+    assert sample.throttled_periods_since(CgroupSample(0, {}), ID, limit=0.1) == periods

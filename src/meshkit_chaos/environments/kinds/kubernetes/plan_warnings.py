@@ -93,6 +93,7 @@ async def _warn_about_steps(
     for plan in plans:
         members = {name: pod for name, pod in pods.items() if name in plan.capabilities.members}
         warnings += warn_about_readiness_lag(plan.scenario, members)
+        warnings += _warn_about_throttled_helpers(plan, pods) if mesh.helper_image else ()
         for step in fault_steps(plan.scenario.steps):
             targets = members if CATALOGUE[step.fault].drains else possible_targets(step, plan, pods)
             replaceable |= targets if _replaces_pods(step) or step.fault in LIMITED_RESOURCE else {}
@@ -106,6 +107,18 @@ async def _warn_about_steps(
             for pod in targets.values():
                 warnings += (f"{plan.scenario.id}: {line}" for line in _warn_about_step(step, pod, mesh))
     return warnings + await find_replacement_risks(api, mesh, replaceable)
+
+
+def _warn_about_throttled_helpers(plan: Plan, pods: Mapping[str, MemberPod]) -> Iterator[str]:
+    steps = list(fault_steps(plan.scenario.steps))
+    limited = {name for step in steps if step.fault == "cpu-pressure" for name in possible_targets(step, plan, pods)}
+    for step in steps if limited else ():
+        actions = CATALOGUE[step.fault].pulls
+        if "shape" in actions or ("pause" in actions and limited.intersection(possible_targets(step, plan, pods))):
+            yield (
+                f"{plan.scenario.id}: cpu-pressure also slows the helper in the member's pod, so if {step.fault} overlaps it, "
+                f"{step.fault} can outlast its hold and the run may give no verdict"
+            )
 
 
 async def _warn_about_placement(api: KubeApi, step: FaultStep, plan: Plan, members: Mapping[str, MemberPod]) -> list[str]:

@@ -1,7 +1,7 @@
 """Parses the cgroup counters that ``meter.sh`` prints, and computes a container's usage between two samples.
 
 A pod's cgroup is limited to the sum of its containers' limits. With one container both limits are equal, and the kernel may
-count a hit on either cgroup, so the counts of both are added.
+count a hit on either cgroup, so the counts of both are added. Ephemeral containers share the pod's limit, and can reach it too.
 """
 
 from __future__ import annotations
@@ -14,7 +14,9 @@ from typing import Final
 _UPTIME: Final = re.compile(r"\d+\.\d+(?= )")
 _COUNTER: Final = re.compile(r"(\S+)/([\w.]+):(?:([a-z_]+) )?(\d+)")
 _POD_CGROUP: Final = "."
-_LIMIT_HIT_COUNTERS: Final = {"cpu": ("nr_throttled",), "memory": ("max", "memory.failcnt", "memory.memsw.failcnt")}
+_MEMORY_HIT_COUNTERS: Final = ("max", "memory.failcnt", "memory.memsw.failcnt")
+_CPU_PERIOD_S: Final = 0.1
+"""The kubelet's default ``cpuCFSQuotaPeriod``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,8 +46,7 @@ class CgroupSample:
 
     def cpu_seconds(self, container_id: str) -> float:
         """Return the total CPU time that a container has used, in seconds."""
-        counters = self.counters_of(container_id)
-        return counters.get("cpuacct.usage", counters.get("usage_usec", 0) * 1000) / 1e9
+        return _cpu_seconds(self.counters_of(container_id))
 
     def working_set(self, container_id: str) -> int:
         """Return a container's memory use in bytes without idle cache, as metrics-server reports it."""
@@ -56,15 +57,28 @@ class CgroupSample:
         counters = self.counters_of(container_id)
         return counters.get("memory.current", counters.get("memory.usage_in_bytes", 0))
 
-    def hits_since(self, first: CgroupSample, container_id: str, resource: str) -> int:
-        """Return how often a container reached its limit since the ``first`` sample.
+    def memory_hits_since(self, first: CgroupSample, container_id: str) -> int:
+        """Return how many allocations of a container have reached its limit since the ``first`` sample."""
+        return sum(group.get(key, 0) for group in self._increases(first, container_id) for key in _MEMORY_HIT_COUNTERS)
 
-        This counts throttled periods for ``cpu``, and allocations that reached the limit for ``memory``.
+    def throttled_periods_since(self, first: CgroupSample, container_id: str, *, limit: float) -> int:
+        """Return in how many periods since the ``first`` sample a container reached its ``limit``, which is in CPUs.
+
+        The pod's count is reduced by the number of periods in which its other containers could have used half of the quota.
         """
+        own, pod = self._increases(first, container_id)
+        others_s = max(0.0, _cpu_seconds(pod) - _cpu_seconds(own))
+        by_others = int(others_s / (limit * _CPU_PERIOD_S / 2)) if limit else 0
+        return own.get("nr_throttled", 0) + max(0, pod.get("nr_throttled", 0) - by_others)
+
+    def _increases(self, first: CgroupSample, container_id: str) -> list[dict[str, int]]:
+        """Return how much the counters of a container, and of its pod, have grown since the ``first`` sample."""
         pairs = (
             (first.counters_of(container_id), self.counters_of(container_id)),
             (first.groups.get(_POD_CGROUP, {}), self.groups.get(_POD_CGROUP, {})),
         )
-        return sum(
-            max(0, after.get(key, 0) - before.get(key, 0)) for before, after in pairs for key in _LIMIT_HIT_COUNTERS[resource]
-        )
+        return [{key: max(0, value - before.get(key, 0)) for key, value in after.items()} for before, after in pairs]
+
+
+def _cpu_seconds(counters: Mapping[str, int]) -> float:
+    return counters.get("cpuacct.usage", counters.get("usage_usec", 0) * 1000) / 1e9

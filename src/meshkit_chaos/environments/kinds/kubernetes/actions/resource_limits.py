@@ -234,7 +234,11 @@ class PodLimits:
         span, container = meter.spans.get(resource, MeteredSpan()), pod.container_id
         hits, seconds, used = 0, 0.0, 0.0
         if span.first is not None and span.last is not None:
-            hits, seconds = span.last.hits_since(span.first, container, resource), span.last.at - span.first.at
+            if resource == "memory":
+                hits = span.last.memory_hits_since(span.first, container)
+            else:
+                hits = span.last.throttled_periods_since(span.first, container, limit=limit)
+            seconds = span.last.at - span.first.at
             used = max(0, span.last.cpu_seconds(container) - span.first.cpu_seconds(container))
         if resource == "memory":
             kills = _oom_kills(pod)
