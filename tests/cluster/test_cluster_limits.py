@@ -165,6 +165,32 @@ def test_a_limit_from_outside_ends_the_fault(namespace):
 
 
 @nightly
+@pytest.mark.parametrize(
+    ("change", "cpu", "mebibytes"),
+    [("memory: 256Mi", 1, 256), ("memory: 96Mi", 1, 96), ("cpu: 1500m", 1.5, 128), ("cpu: 600m", 1, 128)],
+)
+def test_a_revert_never_lowers_a_limit_from_outside(namespace, change, cpu, mebibytes):
+    """The original limits are one CPU and 128 MiB, and the fault lowers only the CPU."""
+    system = EchoSystem(namespace, workload(replicas=1)).describe(step("cpu-pressure", share="30%"))
+
+    def resize(limits):
+        patch = f"spec: {{containers: [{{name: main, resources: {{limits: {{{limits}}}}}}}]}}"
+        namespace.kubectl("patch", "pod", "echo-0", "--subresource=resize", "--patch", patch)
+
+    def wait_for_limits(*expected):
+        limits = namespace.container_cgroup("echo-0").limits
+        eventually(lambda: (limits().cpu, limits().memory / 2**20) == expected, what=f"the limits are {expected}")
+
+    with system.claimed():
+        system.pull(Impose(member="echo-0", condition=CpuLimit(share=0.3), layer="cpu", lasting=LONG))
+        resize(change)
+        system.pull(Lift(member="echo-0", condition="limit-cpu", layer="cpu"))
+        wait_for_limits(cpu, mebibytes)
+        resize("cpu: 1, memory: 128Mi")
+        wait_for_limits(1, 128)
+
+
+@nightly
 def test_no_helper_is_added_to_a_pod_that_is_nearly_full(namespace):
     """The helper's start would get the member OOM-killed."""
     system = EchoSystem(namespace).describe(step("pause"))

@@ -60,3 +60,26 @@ def test_a_change_that_may_help_the_system_gives_no_pass(corner, change, plan_co
         run_checked(*compose, *change.split())
         assert (run.ended(within=180), "Docker API" in run.said()) == (2, True), run.said()
         assert [corner.command(name)[0] for name in ("plan", "run")] == [plan_code] * 2
+
+
+@pytest.mark.parametrize(
+    ("fault", "option", "limits"),
+    [
+        ("memory-pressure, with: {left: 8mb}", "-m256m --memory-swap=256m", (0.5, 256)),
+        ("cpu-pressure, with: {share: 5%}", "-m256m --memory-swap=256m", (0.5, 256)),
+        ("cpu-pressure, with: {share: 5%}", "--cpus=1", (1, 64)),
+    ],
+)
+def test_a_revert_keeps_a_limit_that_the_owner_raised(engine, corner, fault, option, limits):
+    """The project differs from before, until the owner accepts that."""
+    a = shell_service("true", "cpus: 0.5", "mem_limit: 64m")
+    with running_project(corner.folder, mesh_of("[a]", STAGING), f"services: {{a: {a}}}"):
+        write_scenario(corner.folder, f"{{fault: {fault}, target: {{names: [a]}}, hold: 8s}}", "{stay: answers, during: hold}")
+        run = corner.run("trial")
+        run.reached(ev.EffectObserved)
+        engine.docker("update", *option.split(), "staging-a-1")
+        assert run.ended(within=240) == 3, run.said()
+        code, *output = corner.command("recover", "mesh", "--accept", "--wait=2m", within=200)
+        assert code == 0, output
+        config = engine.inspect("staging-a-1")["HostConfig"]
+        assert (config["NanoCpus"] / 1e9, config["Memory"] / 2**20) == limits

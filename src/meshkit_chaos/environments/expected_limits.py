@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Hashable
+from typing import Final
+
+OUTSIDE_LIMIT: Final = "from outside the run; the revert keeps that limit only if it is higher than the original one"
 
 
 class ExpectedLimits:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
 from pathlib import Path
 from typing import Final
 
@@ -82,8 +83,8 @@ class ContainerLimits:
         container, lever = await self._containers.require(member), condition_name(condition)
         usage = await self._fetch_usage(container) if RESOURCES[lever].depends_on_usage else None
         limit = RESOURCES[lever].requested(condition, usage or ResourceUsage.zero())
-        current = {name: container.facts["HostConfig"][name] or 0 for name in LIMIT_SETTINGS}  # null means no limit
-        before = next((recorded.before for recorded in self._layers(member) if recorded.applies_to(container)), current)
+        current = _read_settings(container)
+        before = next((one.before for one in self._layers(member) if one.lever == lever and one.applies_to(container)), current)
         self._undo_records.write(
             layer_key(member, layer),
             _LimitLayer(member=member, name=layer, lever=lever, limit=limit, before=before, container=container.id),
@@ -161,7 +162,7 @@ class ContainerLimits:
             return {}
         if not (layers := [layer for layer in layers if layer.applies_to(container)]):
             return {}
-        before = layers[0].before
+        before = await self._adopt_raised_limit(container, layers)
         limits = [resource.limit(before), *(layer.limit for layer in layers if layer.name != without)]
         limit = min(filter(None, limits), default=0)
         body = resource.build_update(before, limit)
@@ -179,6 +180,19 @@ class ContainerLimits:
         if lever == "limit-cpu" and len(limits) == 1:
             self._containers.throttled.pop(container.id, None)
         return body
+
+    async def _adopt_raised_limit(self, container: Container, layers: list[_LimitLayer]) -> dict[str, int]:
+        """Return the settings to restore. A limit that the owner has raised above the original one replaces it."""
+        before, lever, current = layers[0].before, layers[0].lever, None
+        if original := RESOURCES[lever].limit(before):
+            with contextlib.suppress(TimeoutError):  # a container that is locked by its throttling still has the fault's limit
+                async with asyncio.timeout(_BLOCKED_UPDATE_S if lever == "limit-cpu" else None):
+                    current = await self._containers.find_by_id(container.id)
+        if current is not None and (RESOURCES[lever].limit(_read_settings(current)) or math.inf) > original:
+            before = _read_settings(current)
+            for layer in layers:
+                self._undo_records.write(layer_key(layer.member, layer.name), structs.replace(layer, before=before))
+        return before
 
     async def _update(self, container: Container, settings: dict[str, int]) -> None:
         for body in split_update(settings):
@@ -219,3 +233,7 @@ def _lacks_statistics(first: ResourceUsage, last: ResourceUsage) -> bool:
     """Return whether throttling may have gone unseen. The Engine sends no statistics while a throttled health check starts."""
     stale = SystemClock().monotonic_ns() - last.at > _STALE_AFTER_NS
     return first.at == last.at or (stale and first.throttled_periods == last.throttled_periods)
+
+
+def _read_settings(container: Container) -> dict[str, int]:
+    return {name: container.facts["HostConfig"][name] or 0 for name in LIMIT_SETTINGS}  # null means no limit

@@ -200,6 +200,9 @@ def _replaces_pods(step: FaultStep) -> bool:
 def _warn_about_limit(step: FaultStep, pod: MemberPod, resource: str) -> Iterator[str]:
     request = dig(pod.spec, f"resources.requests.{resource}", "0")
     shares = [step.parameters.get("share"), step.ramp.to if step.ramp else None] if resource == "cpu" else []
+    limit = dig(pod.spec, f"resources.limits.{resource}")
+    if limit and any(Ratio.parse(str(share)).value >= float(parse_quantity(limit)) for share in shares if share):
+        yield f"the container {pod.container} already has a CPU limit of {limit}, so {step.fault} needs a lower `share`"
     below = any(Ratio.parse(str(share)).value < float(parse_quantity(request)) for share in shares if share)
     if below or resource == "memory":
         yield (

@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct, structs
 
-from meshkit_chaos.environments.expected_limits import ExpectedLimits
+from meshkit_chaos.environments.expected_limits import OUTSIDE_LIMIT, ExpectedLimits
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
 from meshkit_chaos.environments.kinds.kubernetes.actions.cgroup_counters import CgroupSample
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import MeteredSpan, PodMeter, PodMeters
@@ -69,6 +69,20 @@ class _ResizeRecord(Struct, frozen=True, kw_only=True):
 
     def is_for(self, pod: MemberPod) -> bool:
         return (self.uid, self.container) == (pod.uid, pod.container)
+
+    @property
+    def lowered(self) -> set[str]:
+        """The resources that faults have lowered."""
+        return {resource for resource, _ in self.layers.values()}
+
+    def with_outside_changes(self, pod: MemberPod) -> _ResizeRecord:
+        """Take over the pod's values that no fault can have set, so that a revert never lowers what its owner has raised."""
+        before = {side: dict(amounts) for side, amounts in self.before.items()}
+        for side, amounts in before.items():
+            for resource, amount in dig(pod.spec, f"resources.{side}", {}).items():
+                if resource not in self.lowered or parse_quantity(amount) > parse_quantity(amounts[resource]):
+                    amounts[resource] = amount
+        return structs.replace(self, before=before)
 
 
 def container_key(uid: str, container: str) -> str:
@@ -132,6 +146,7 @@ class PodLimits:
                 member=member, pod=pod.name, uid=pod.uid, container=pod.container, before=before, container_id=pod.container_id
             )
             known = next((record for record in await self._read_undo_records() if record.is_for(pod)), untouched)
+            known = known.with_outside_changes(pod)
             meter = await self._meters.start(member, pod)
             limit = round(await self._compute_limit(pod, condition, meter) / _STEP[resource]) * _STEP[resource]
             if limit >= parse_quantity(original := known.before["limits"][resource]):
@@ -143,7 +158,7 @@ class PodLimits:
             resized = structs.replace(known, layers={**known.layers, layer: (resource, limit)})
             await self._write_undo_record(resized)
             try:
-                await self._resize(resized)
+                await self._resize(resized, {resource})
             except EnvironmentProblem as error:
                 if resource == "memory" and not isinstance(error, ApiRefusal):  # the kubelet only logs its reason
                     error.hint = error.hint or (_RESTARTED_HINT if pod.restarts else _POD_USAGE_HINT)
@@ -159,10 +174,7 @@ class PodLimits:
             still_limited = False
             for known in await self._read_undo_records():
                 if member in {"", known.member}:
-                    remaining = structs.replace(
-                        known, layers={name: limit for name, limit in known.layers.items() if layer not in {"", name}}
-                    )
-                    await self._raise_limits(remaining)
+                    remaining = await self._raise_limits(known, layer)
                     await self._write_undo_record(remaining, keep=await self._find_restarted_pod(remaining) is not None)
                     if remaining.layers and layer in known.layers:
                         self._reset_counters(known.member, known.uid, known.layers[layer][0])
@@ -170,13 +182,22 @@ class PodLimits:
             if not still_limited:
                 await self._meters.stop(member)
 
-    async def _raise_limits(self, record: _ResizeRecord) -> None:
-        """Raise the limits before the requests, because a node that has filled up since defers a higher request."""
+    async def _raise_limits(self, record: _ResizeRecord, layer: str) -> _ResizeRecord:
+        """Remove one fault's limit from a pod, or all limits, and return the record of the rest.
+
+        The limits are raised before the requests, because a node that has filled up since defers a higher request.
+        """
         pod = MemberPod(await self._scope.api.find(PODS.path(self._scope.namespace, record.pod)) or {}, record.container)
-        requests = dig(pod.spec, "resources.requests")
-        if dig(pod.raw, "status.qosClass") == "Burstable" and requests != record.before["requests"]:
-            await self._resize(record, requests=requests)
-        await self._resize(record)
+        lifted = {resource for name, (resource, _) in record.layers.items() if layer in {"", name}}
+        layers = {name: limit for name, limit in record.layers.items() if layer not in {"", name}}
+        remaining = structs.replace(record.with_outside_changes(pod), layers=layers)
+        if (
+            dig(pod.raw, "status.qosClass") == "Burstable"
+            and dig(pod.spec, "resources.requests") != remaining.before["requests"]
+        ):
+            await self._resize(remaining, lifted, sides=("limits",))
+        await self._resize(remaining, lifted)
+        return remaining
 
     async def _find_restarted_pod(self, record: _ResizeRecord) -> MemberPod | None:
         """Return the record's pod if its container has been down since the first resize."""
@@ -223,7 +244,7 @@ class PodLimits:
         for resource, _ in record.layers.values():
             limit = dig(pod.spec, f"resources.limits.{resource}", "0")
             if not self._expected.admit((record.key, resource), float(parse_quantity(limit))):
-                message = f"it got the {resource} limit {limit} from outside the run, and the revert replaced that limit"
+                message = f"it got the {resource} limit {limit} {OUTSIDE_LIMIT}"
                 self._scope.incidents.note(f"pod {pod.name}", message)
                 return True
         return False
@@ -287,20 +308,21 @@ class PodLimits:
         """Store a resized pod's undo record on the Lease. Without ``keep``, a record that has no limit left is removed."""
         await self._scope.lease.renew({resized.key: msgspec.json.encode(resized).decode() if resized.layers or keep else ""})
 
-    async def _resize(self, resized: _ResizeRecord, *, requests: dict[str, str] | None = None) -> None:
+    async def _resize(
+        self, resized: _ResizeRecord, names: set[str], *, sides: tuple[str, ...] = ("requests", "limits")
+    ) -> None:
         """Resize a pod to the strictest CPU and memory limits of its active faults, or back to its original limits.
 
-        Waits until the kubelet has applied the change.
+        Only the resources in ``names`` are changed. Waits until the kubelet has applied the change.
         """
         api, pods = self._scope.api, PODS.path(self._scope.namespace)
         path = PODS.path(self._scope.namespace, resized.pod)
-        if dig(await api.find(path), "metadata.uid") != resized.uid:
+        if not names or dig(await api.find(path), "metadata.uid") != resized.uid:
             return
-        resources = lower_resources(
-            resized.before, dict(sorted(resized.layers.values(), reverse=True))
-        )  # the smallest comes last and wins
-        resources["requests"] = requests or resources["requests"]
-        for resource in resources["limits"].keys() & _STEP.keys():
+        strictest = dict(sorted(resized.layers.values(), reverse=True))  # the smallest comes last and wins
+        wanted = lower_resources(resized.before, strictest)
+        resources = {side: {name: wanted[side][name] for name in names} for side in sides}
+        for resource in names:
             limit, original = (float(parse_quantity(one["limits"][resource])) for one in (resources, resized.before))
             self._expected.announce((resized.key, resource), limit, original=original)
         await api.patch(f"{path}/resize", {"spec": {"containers": [{"name": resized.container, "resources": resources}]}})
@@ -315,9 +337,8 @@ class PodLimits:
             ]
             return all(
                 parse_quantity(dig(pod.status, f"resources.{side}.{name}", "0")) == parse_quantity(amount)
-                for side in ("limits", "requests")
+                for side in sides
                 for name, amount in resources[side].items()
-                if name in _STEP
             )
 
         async with fail_after(

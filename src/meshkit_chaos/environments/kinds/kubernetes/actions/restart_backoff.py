@@ -34,6 +34,16 @@ class _RequestRecord(Struct, frozen=True, kw_only=True):
     uid: str
     container: str
     before: Resources
+    varied: Resources = {}
+    """Empty in a record of an earlier version."""
+
+    def is_in_effect(self, pod: MemberPod) -> bool:
+        """Return whether the pod still has the changed values. Otherwise its owner has replaced or resized it."""
+        return dig(pod.raw, "metadata.uid") == self.uid and all(
+            parse_quantity(dig(pod.spec, f"resources.{side}.{name}", "0")) == parse_quantity(amount)
+            for side, amounts in self.varied.items()
+            for name, amount in amounts.items()
+        )
 
 
 def vary_resources(pod: MemberPod) -> Resources:
@@ -53,7 +63,7 @@ async def skip_backoff(scope: ActionContext, member: str, pod: MemberPod) -> boo
     if not (varied := vary_resources(pod)):
         return False
     before = {side: {name: pod.spec["resources"][side][name] for name in amounts} for side, amounts in varied.items()}
-    record = _RequestRecord(member=member, path=pod.path, uid=pod.uid, container=pod.container, before=before)
+    record = _RequestRecord(member=member, path=pod.path, uid=pod.uid, container=pod.container, before=before, varied=varied)
     if _note_key(record) in await scope.lease.notes():
         return True
     await scope.lease.renew({_note_key(record): msgspec.json.encode(record).decode()})
@@ -86,7 +96,7 @@ async def restore_resources(scope: ActionContext, member: str = "") -> None:
     """Undo ``skip_backoff`` for one member, or for all."""
     for record in decode_notes(await scope.lease.notes(), _NOTE_PREFIX, _RequestRecord):
         if member in {"", record.member}:
-            if dig(await scope.api.find(record.path), "metadata.uid") == record.uid:
+            if record.is_in_effect(MemberPod(await scope.api.find(record.path) or {}, record.container)):
                 await _resize(scope, record, record.before)
             await scope.lease.renew({_note_key(record): ""})
 
