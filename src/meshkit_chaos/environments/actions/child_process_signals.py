@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import re
 import signal
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
@@ -22,6 +22,9 @@ from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.slo import Duration
 
 _TARGETS_DIR: Final = "hit"
+_ANCESTORS_DIR: Final = "ancestors"
+"""``su`` and ``sudo`` stop themselves when their child is stopped, so a target's ancestors may have to be resumed too."""
+_STOP_PROPAGATION_S: Final = 0.02
 _POLL_INTERVAL_S: Final = 0.01
 _SCAN_INTERVAL_S: Final = 0.1
 _SIGNAL_TIMEOUT: Final = Duration(2 * 10**9)
@@ -44,16 +47,17 @@ class ProcessHitHandler:
         if not (targets := _load_targets(context)):
             running = await context.processes.running()
             targets = _with_descendants([_select_process(context, running, condition)], running)
+            _save_targets(context, (one for one in _find_ancestors(targets[0], running) if not one.stopped), _ANCESTORS_DIR)
             _save_targets(context, targets)
         if condition.act == "stop":
             await _terminate(context, targets)
             return
         while True:  # also catch children forked before the freeze
             await _signal_and_wait(context, targets, signal.SIGSTOP)
+            await asyncio.sleep(_STOP_PROPAGATION_S)
+            running = await context.processes.running()
             new_children = [
-                process
-                for process in _with_descendants(targets, await context.processes.running())
-                if process.identity not in _identities(targets)
+                process for process in _with_descendants(targets, running) if process.identity not in _identities(targets)
             ]
             if not new_children:
                 break
@@ -61,6 +65,9 @@ class ProcessHitHandler:
             targets = (*targets, *new_children)
         if condition.act == "kill":
             await _signal_and_wait(context, targets, signal.SIGKILL)
+            ancestors = _identities(_load_targets(context, _ANCESTORS_DIR))
+            stopped = [one.process for one in reversed(running) if one.process.stopped and one.process.identity in ancestors]
+            await context.processes.send(stopped, signal.SIGCONT)
 
     async def undo(self, context: ActionContext, condition: ProcessHit) -> None:
         """Resume the targeted processes, and after a kill or stop, wait for the supervisor to restart them.
@@ -70,6 +77,9 @@ class ProcessHitHandler:
         # A stopped process does not show as stopped while its container is paused, so every target gets the signal.
         await context.processes.send(await context.processes.still_alive(_load_targets(context)), signal.SIGCONT)
         await _signal_and_wait(context, _load_targets(context), signal.SIGCONT)
+        ancestors = await context.processes.still_alive(_load_targets(context, _ANCESTORS_DIR))
+        # Some supervisors take SIGCONT as a command, so those that are running or sleeping do not get it.
+        await context.processes.send([one for one in reversed(ancestors) if one.state not in "RS"], signal.SIGCONT)
         if condition.act == "pause" or not _load_targets(context):
             return
         if condition.act == "stop":
@@ -77,7 +87,7 @@ class ProcessHitHandler:
 
         async def is_restarted() -> bool:
             running = await context.processes.running()
-            return not running or bool(_find_matching(running, condition))  # a member that is down must be started first
+            return not running or bool(find_matching(running, condition))  # a member that is down must be started first
 
         async def is_down() -> bool:
             return not await context.processes.running()
@@ -109,7 +119,7 @@ def _select_process(context: ActionContext, running: Sequence[ListedProcess], co
 
     Raises EnvironmentProblem if none or several match, or if only the member's main process does.
     """
-    matching = _find_matching(running, condition)
+    matching = find_matching(running, condition)
     criteria = " and ".join(
         text for text in (condition.program, condition.arguments and f"the pattern {condition.arguments!r}") if text
     )
@@ -129,7 +139,7 @@ def _select_process(context: ActionContext, running: Sequence[ListedProcess], co
     return matching[0].process
 
 
-def _find_matching(running: Sequence[ListedProcess], condition: ProcessHit) -> list[ListedProcess]:
+def find_matching(running: Sequence[ListedProcess], condition: ProcessHit) -> list[ListedProcess]:
     """Return the running processes that have the program name and arguments given in ``condition``.
 
     The member's main process and the descendants of other matches are excluded.
@@ -155,24 +165,33 @@ def _with_descendants(parents: Iterable[MarkedProcess], running: Sequence[Listed
     return tuple(family)
 
 
+def _find_ancestors(child: MarkedProcess, running: Sequence[ListedProcess]) -> Iterator[MarkedProcess]:
+    """Yield the parent of a process, its grandparent, and so on, as far as they are among ``running``."""
+    by_pid: dict[int | None, ListedProcess] = {one.process.pid: one for one in running}
+    current = by_pid.pop(child.pid)
+    while current.parent in by_pid:
+        current = by_pid.pop(current.parent)
+        yield current.process
+
+
 def _identities(targets: Iterable[MarkedProcess]) -> frozenset[str]:
     """Return the ``pid@start`` identity of each process."""
     return frozenset(process.identity for process in targets)
 
 
-def _save_targets(context: ActionContext, targets: Iterable[MarkedProcess]) -> None:
+def _save_targets(context: ActionContext, targets: Iterable[MarkedProcess], group: str = _TARGETS_DIR) -> None:
     """Record processes by identity in the state directory, before they are signalled. Raises EnvironmentProblem."""
     try:
         for process in targets:
-            (context.notes / _TARGETS_DIR / process.identity).mkdir(parents=True, exist_ok=True)
+            (context.notes / group / process.identity).mkdir(parents=True, exist_ok=True)
     except OSError as error:
         message = f"cannot save which process of {context.spec.name} is targeted: {error.strerror}"
         raise EnvironmentProblem(message, hint="free some disk space in the temporary directory") from error
 
 
-def _load_targets(context: ActionContext) -> tuple[MarkedProcess, ...]:
+def _load_targets(context: ActionContext, group: str = _TARGETS_DIR) -> tuple[MarkedProcess, ...]:
     """Load the processes that this fault injection recorded as its targets before it signalled them, oldest first."""
-    folder = context.notes / _TARGETS_DIR
+    folder = context.notes / group
     names = [entry.name.partition("@") for entry in folder.iterdir()] if folder.exists() else []
     found = (MarkedProcess(pid=int(pid), started=int(since), state="?", member=context.spec.name) for pid, _, since in names)
     return tuple(sorted(found, key=lambda process: (process.started, process.pid)))

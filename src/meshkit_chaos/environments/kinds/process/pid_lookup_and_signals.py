@@ -83,7 +83,7 @@ class MemberProcesses:
         while True:
             found = self.running().get(member, ())
             if signum == signal.SIGCONT:  # a SIGSTOP can still be pending, for example during disk I/O
-                for process in found:
+                for process in reversed(found):  # `su` stops itself again if its child is still stopped
                     process_lookup_by_marker.signal_process(process, signum)
             pending = [process for process in found if not signal_took_effect(process, signum)]
             if not pending:

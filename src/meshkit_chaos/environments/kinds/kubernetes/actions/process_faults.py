@@ -241,6 +241,8 @@ class PodProcesses:
         if command == "thaw":
             session.keep_for(0)
         try:
+            if command == "thaw" and container == NODE_HELPER:
+                await session.request(command)  # `su` stops itself again if it is resumed before its child
             return await session.request(command)
         except HelperGone:
             await self._launcher.confirm_exit(session)
