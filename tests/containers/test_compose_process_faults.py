@@ -116,3 +116,25 @@ def test_a_measurement_during_the_revert_leaves_no_helper(tmp_path, engine, monk
 
     monkeypatch.setattr(ContainerProcessTable, "still_alive", delayed)
     asyncio.run(work())
+
+
+@pytest.mark.parametrize(
+    ("fault", "loop", "mesh", "code"),
+    [("kill", "while :", STAGING, 3), ("stop", "for _ in 1 2 3 4", STAGING, 3), ("kill", "while :", MESH, 2)],
+    ids=["keeps-crashing", "supervisor-gives-up", "copy"],
+)
+def test_a_process_that_does_not_stay_up_is_found(engine, corner, fault, loop, mesh, code):
+    """A stale lock makes each new worker exit after two seconds. A restart of the container removes the lock."""
+    worker = "busybox sh -c 'mkdir /lock && exec busybox sleep 999; exec busybox sleep 2'"
+    a = shell_service(f"busybox rmdir /lock; ({loop}; do {worker}; done) & true")
+    with running_project(corner.folder, mesh_of("[a]", mesh), f"services: {{a: {a}}}"):
+        things = engine.things()
+        step = f"{{fault: {fault}, target: {{names: [a]}}, with: {{arguments: '^busybox sleep'}}, hold: 2s}}"
+        write_scenario(corner.folder, step, "{stay: answers, during: hold}")
+        run = corner.run("trial")
+        assert (run.ended(within=240), "does not stay up" in run.said()) == (code, True), run.said()
+        if code == 3:
+            assert corner.command("recover", "mesh", "--wait=3m", within=300)[0] == 3
+            engine.docker("restart", "-t0", "staging-a-1")
+            assert corner.command("recover", "mesh", "--wait=3m", within=300)[0] == 0
+        assert engine.things() == things

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
+from meshkit_chaos.environments.actions.process_table import ListedProcess
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState, Shape, Start
 from meshkit_chaos.plan import Capabilities, Placement, Plan
@@ -270,6 +271,15 @@ class ReportsIncidents(Protocol):
 
     def take_incidents(self) -> list[ProblemNoted]:
         """Return the incidents since the last call."""
+        ...
+
+
+@runtime_checkable
+class ListsProcesses(Protocol):
+    """An environment that can list the processes inside a member."""
+
+    async def list_processes(self, member: str) -> list[ListedProcess]:
+        """Return a member's processes, with its main process first. Raises EnvironmentProblem."""
         ...
 
 

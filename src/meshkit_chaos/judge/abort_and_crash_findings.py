@@ -141,8 +141,8 @@ def judge_deaths(record: Record) -> Iterator[Finding]:
         deployed = event.detail.startswith(ev.REDEPLOYED)
         what = "exited after a change from outside" if event.member in outside else "exited by itself, without an active fault"
         what = "was redeployed during the run" if deployed else what
-        what = "did not recover by itself" if event.detail == ev.NOT_SUPERVISED else what
-        advice = "" if event.detail == ev.NOT_SUPERVISED or event.member in outside else _MAY_EXIT_HINT
+        what = "did not recover by itself" if event.detail in ev.NOT_RECOVERED else what
+        advice = "" if event.detail in ev.NOT_RECOVERED or event.member in outside else _MAY_EXIT_HINT
         yield Finding(
             about="outcome",
             id=f"member-died-{event.member}",

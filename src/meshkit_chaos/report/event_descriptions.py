@@ -270,7 +270,7 @@ _SAFETY_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.SignalReceived: lambda e: EventDescription("signal", e.signal, "alarm"),
     ev.AbortDecided: lambda e: EventDescription("abort", e.reason, "alarm"),
     ev.MemberDied: lambda e: EventDescription(
-        "died", f"{e.member}{'' if e.detail == ev.NOT_SUPERVISED else ', without an active fault'}: {e.detail}", "alarm"
+        "died", f"{e.member}{'' if e.detail in ev.NOT_RECOVERED else ', without an active fault'}: {e.detail}", "alarm"
     ),
     ev.RollbackStarted: lambda e: EventDescription("rollback", e.reason),
     ev.RollbackFinished: _describe_rollback,

@@ -117,6 +117,11 @@ class FaultExecutor:
         """The members that the injections so far allow to exit by themselves."""
         return frozenset(member for one in self._injections.values() for member in one.intent.may_exit)
 
+    @property
+    def applied(self) -> list[ev.FaultIntended]:
+        """The injections of this run that were seen to take effect."""
+        return [one.intent for node, one in self._injections.items() if node not in self._unconfirmed]
+
     async def inject(self, command: do.Inject) -> None:
         """Resolve a fault's target, record the intent, inject the fault and check that it took effect.
 

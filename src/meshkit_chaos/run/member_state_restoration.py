@@ -34,6 +34,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
     run_undo_calls,
 )
 from meshkit_chaos.run.owner_changes import OwnerChanges
+from meshkit_chaos.run.process_stability import find_hit_processes, find_unstable_processes
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -240,6 +241,9 @@ class MemberRestorer:
         if after is not None and not differences:
             restarted = [name for name, was in (self._before or {}).items() if after.get(name, was).identity != was.identity]
             differences = await describe_crash_loops(self._environment, find_crash_suspects(self._record), restarted=restarted)
+            applied = {window.node for window in self._windows if window.injected is not None}
+            processes = find_hit_processes([one for _, one in self._record.of(ev.FaultIntended) if one.node in applied])
+            differences = differences or tuple((await find_unstable_processes(self._environment, processes)).values())
         self._record_event(ev.EnvironmentVerified(clean=not differences, differences=differences))
         return differences
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.api_gateway_outage_detector import watch_gateway
-from meshkit_chaos.environments.protocol import Environment, HasHealthChecks, ReportsIncidents
+from meshkit_chaos.environments.protocol import Environment, HasHealthChecks, ListsProcesses, ReportsIncidents
 from meshkit_chaos.errors import ChaosError, JournalUnwritable
 from meshkit_chaos.faults import CATALOGUE, MemberState, Start
 from meshkit_chaos.indicators import JournalFacts
@@ -33,6 +33,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
 )
 from meshkit_chaos.run.live_indicators import NO_LAG, LiveIndicators
 from meshkit_chaos.run.owner_changes import record_outside_changes
+from meshkit_chaos.run.process_stability import find_hit_processes, find_unstable_processes
 from meshkit_chaos.run.required_observation_time import revert_outage_waits, stay_outage_waits
 from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, SampleCollector, SampleSink
 from meshkit_chaos.run.scenario_prerequisite_checks import check_prerequisites
@@ -375,19 +376,13 @@ class Engine:
             await self._await_samples()
         await self._executor.undo_late_effects(self._before)
         await self._start_exited_members()
-        within = self._plan.scenario.rollback.within
-        until = self._clock.monotonic_ns() + within.ns
+        until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
         if not self._state.abort and self._collector.started:
             live = self._collector.live_indicators
             watched = stay_outage_waits(self._plan) | revert_outage_waits(self._plan, live.last_good(), live.revert_times())
             await self._steady_state.wait_for_outages_to_end(watched, until=until)
         await self._check_members()
-        if isinstance(self._environment, HasHealthChecks) and await self._needs_health_checks():
-            await self._await_verified_indicators(until)
-            if self._clock.monotonic_ns() >= until:  # the wait must not give late indicators more time
-                message = f"the indicators did not recover within {within}"
-                self.emit(ev.ProblemNoted(where="rollback", message=message, ends_observation=True))
-            await self._environment.wait_for_health_checks()
+        unstable = await self._run_slow_checks(until)
         while True:
             await self._await_verified_indicators(until)
             after, differences = await self._compare_with_fingerprint()
@@ -402,11 +397,31 @@ class Engine:
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
         if not (self._state.deploys or differences) and (self._executor.targeted_members or not self._state.abort):
-            differences = await describe_crash_loops(self._environment, self._deaths.dead if self._deaths else ())
+            differences = unstable or await describe_crash_loops(self._environment, self._deaths.dead if self._deaths else ())
         if not self._state.deploys and not differences:
             await self._note_lasting_effects()
         self._verified_clean = not differences
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
+
+    async def _run_slow_checks(self, until: int) -> tuple[str, ...]:
+        """Watch the processes that faults hit, and wait for health checks. Describe the processes that do not stay up."""
+        environment, abandoned = self._environment, self._state.abort and self._state.deploys
+        processes = (
+            find_hit_processes(self._executor.applied) if isinstance(environment, ListsProcesses) and not abandoned else []
+        )
+        health = environment if isinstance(environment, HasHealthChecks) and await self._needs_health_checks() else None
+        if not processes and health is None:
+            return ()
+        await self._await_verified_indicators(until)
+        if self._clock.monotonic_ns() >= until:  # the wait must not give late indicators more time
+            message = f"the indicators did not recover within {self._plan.scenario.rollback.within}"
+            self.emit(ev.ProblemNoted(where="rollback", message=message, ends_observation=True))
+        unstable = await find_unstable_processes(environment, processes)
+        for member in unstable:
+            self.emit(ev.MemberDied(member=member, detail=ev.PROCESS_UNSTABLE))
+        if health is not None:
+            await health.wait_for_health_checks()
+        return tuple(unstable.values())
 
     async def _needs_health_checks(self) -> bool:
         """Return whether to wait for the platform's health checks. An aborted run waits only if it might be called clean."""

@@ -279,7 +279,9 @@ class AbortDecided(Event, frozen=True, kw_only=True, tag="abort.decided"):
     reason: str
 
 
+PROCESS_UNSTABLE: Final = "the process that the fault hit does not stay up"
 NOT_SUPERVISED: Final = "its supervisor did not restart the process, so the revert restarted the whole member"
+NOT_RECOVERED: Final = frozenset({PROCESS_UNSTABLE, NOT_SUPERVISED})
 """The ``detail`` of a ``member.died`` event after a fault on a single process."""
 MOVED: Final = "the member is ready on another node"
 """The ``detail`` of the ``effect.observed`` event after which a drain no longer explains that a member does not respond."""

@@ -17,8 +17,10 @@ from msgspec import UNSET, structs
 
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
+from meshkit_chaos.environments.actions.process_table import ListedProcess
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.command_allowlist import Allowlist
+from meshkit_chaos.environments.expected_limits import OUTSIDE_LIMIT
 from meshkit_chaos.environments.http_tcp_command_checks import reconnect_unless_member, run_redacted_check
 from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
 from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
@@ -162,7 +164,7 @@ class ComposeEnvironment:
             stopped_sidecars=UndoRecords(folder / "stopped-sidecars", str),
         )
         self._signal_helpers = helpers = HelperContainers(containers, image, PROCESS_SIGNALS)
-        self._has_signalled = False
+        self._has_process_helpers = False
         self._processes = {name: ContainerProcessTable(name, containers, helpers, self._stop_or_kill) for name in self._specs}
         self._workload_access: ClientAccess | None = None
         self._actions = MemberActions(folder, description, dict, self, process_table=self._processes.__getitem__)
@@ -347,7 +349,7 @@ class ComposeEnvironment:
             case Impose(condition=NamedLever()) | Lift(condition="named-lever"):
                 await self._actions.change(call, spec)
             case Lift(condition="hit-process"):
-                self._has_signalled = True
+                self._has_process_helpers = True
                 await self._actions.change(call, spec)
                 self._actions.forget(call)  # another measurement would need the helper container again
                 if self._plan is None:
@@ -395,6 +397,10 @@ class ComposeEnvironment:
         except EnvironmentProblem as error:
             return dict.fromkeys(self._specs, error)
         return {name: build_member_state(self.state, spec, found.get(name)) for name, spec in self._specs.items()}
+
+    async def list_processes(self, member: str) -> list[ListedProcess]:
+        self._has_process_helpers = True
+        return await self._processes[member].running()
 
     async def holders(self, role: str) -> frozenset[str]:
         """Return the members that currently have a role, such as leader."""
@@ -497,7 +503,7 @@ class ComposeEnvironment:
             table.stopped_at.clear()
         while self._limits.changed_outside:
             name, limit = self._limits.changed_outside.pop()
-            self._incidents.note(name, f"got the limit {limit:.12g} from outside the run, and the revert replaced that limit")
+            self._incidents.note(name, f"got the limit {limit:.12g} {OUTSIDE_LIMIT}")
         for name in self._unchecked:
             self._incidents.note(name, "may be unhealthy, which only Docker's next health check will show")
         self._warnings, self._unchecked, self._links.relays = [], [], {}
@@ -532,7 +538,7 @@ class ComposeEnvironment:
 
     async def close(self) -> None:
         await self._limits.close()
-        if self._has_signalled and self._plan is None:  # a measurement that overlapped the revert starts the helper again
+        if self._has_process_helpers and self._plan is None:  # a measurement that overlapped the revert starts the helper again
             with contextlib.suppress(EnvironmentProblem):
                 await self._signal_helpers.remove()
         await self._client.aclose()

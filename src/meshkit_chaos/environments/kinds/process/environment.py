@@ -21,6 +21,7 @@ from msgspec import structs
 
 from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments import command_allowlist
+from meshkit_chaos.environments.actions.process_table import ListedProcess, LocalProcessTable
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
 from meshkit_chaos.environments.kinds.process.certificates import issue_certificates, with_certificates
 from meshkit_chaos.environments.kinds.process.check_and_command_runner import MemberChecker
@@ -400,6 +401,9 @@ class ProcessEnvironment:
             return build_member_state(running.get(name), self._launches, {})
 
         return {name: observe_member(name) for name in (*self._long_running, *(() if self._network is None else (SWITCH,)))}
+
+    async def list_processes(self, member: str) -> list[ListedProcess]:
+        return await LocalProcessTable(lambda: self._processes.running().get(member, ())).running()
 
     async def holders(self, role: str) -> frozenset[str]:
         """Return the members that currently have a role, such as leader."""
