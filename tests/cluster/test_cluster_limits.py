@@ -41,8 +41,10 @@ def test_a_pod_that_was_down_under_a_memory_limit_is_replaced(namespace):
     system.wait_for_event("effect.observed")
     assert namespace.pod_cgroup("echo-0").limits().memory < 2**25
     fetch(namespace, "/keep/50000000")
-    assert run.wait() == 0, system.output
-    assert all(words in system.output for words in ("OOMKilled", "CrashLoopBackOff", "replaced it")), system.output
+    assert run.wait() == 2, system.output
+    assert all(words in system.output for words in ("OOMKilled", "CrashLoopBackOff", "replaced it", "may have repaired it")), (
+        system.output
+    )
     system.assert_nothing_left()
 
 
@@ -217,9 +219,19 @@ def test_the_outage_from_replacing_a_healthy_pod_is_no_failure(namespace):
 
 
 @nightly
-@pytest.mark.parametrize("otherwise", ["exit 1", "exit 0", "{ sleep 2; exit 3; }", "sleep 999"])
+def test_a_member_that_mounts_no_temporary_volume_can_pass_after_an_oom_kill(namespace):
+    """Its new pod starts from the same data as a restarted container."""
+    system = EchoSystem(namespace, workload(container(volumeMounts=[], workingDir="/data"), replicas=1))
+    run = system.describe(step("memory-pressure", "10s", left="8mb")).start("run", "--out", "out")
+    system.wait_for_event("effect.observed")
+    fetch(namespace, "/keep/50000000")
+    assert (run.wait(), "replaced it" in system.output) == (0, True), system.output
+
+
+@nightly
+@pytest.mark.parametrize("otherwise", ["exit 1", "exit 0", "{ sleep 2; exit 3; }", "sleep 999", "exit 137", "true"])
 def test_a_member_that_only_its_new_pod_repairs_gives_no_pass(namespace, otherwise):
-    """After its OOM kill, the member finds its own lock in an ``emptyDir`` volume, and exits or hangs."""
+    """After its OOM kill, the member finds its own lock in an ``emptyDir`` volume. Even a ready member may be broken."""
     member = container(command=["sh", "-c", f'mkdir /data/lock || {otherwise}; exec "$@"', "-", *container()["command"]])
     system = EchoSystem(namespace, workload(member, replicas=1)).describe(step("memory-pressure", "12s", left="16mb"))
     run = system.start("run", "--out", "out")

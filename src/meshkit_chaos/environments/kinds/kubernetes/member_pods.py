@@ -105,6 +105,11 @@ class MemberPod:
         return [one["name"] for one in dig(self.raw, "spec.volumes", ()) if "emptyDir" in one or "ephemeral" in one]
 
     @property
+    def mounts_temporary_volume(self) -> bool:
+        """Whether the member's container would find other data in a new pod than after a restart."""
+        return any(mount["name"] in self.temporary_volumes for mount in self.spec.get("volumeMounts", ()))
+
+    @property
     def spec(self) -> KubeObject:
         """The spec of the member's container."""
         return self._container_entry("spec.containers")

@@ -171,6 +171,8 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
     if resource or (volumes and _replaces_pods(step)):
         when = " if the member restarts under the limit" if resource else ""
         yield f"{step.fault} replaces the pod{when}{volumes and f', which empties its volumes {volumes}'}"
+    if resource and pod.mounts_temporary_volume:
+        yield f"the run cannot pass if {container} restarts under the limit, because a new pod's empty volumes may repair it"
     if step.fault == "rolling-restart" and not pod.spec.keys() & {"readinessProbe", "startupProbe"}:
         yield (
             f"{container} has no readiness probe, so a real rollout may stop the next pod before the new one serves; "

@@ -48,6 +48,8 @@ class PodIncidents:
         self._notes.setdefault((where, message), event)
         if broken or (not pod.ready and self.restart_failed(pod)):
             self.rule_out_pass(pod, "it had not recovered from its exit, and the replacement may have repaired it")
+        elif pod.mounts_temporary_volume:
+            self.rule_out_pass(pod, "emptying its volumes may have repaired it; use `kill` to test its recovery with its data")
 
     def rule_out_pass(self, pod: MemberPod, message: str) -> None:
         """Report that the run tested less than planned. For example, a new pod loses stale state that can break a restart."""
