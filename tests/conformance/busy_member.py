@@ -15,6 +15,8 @@ from pathlib import Path
 
 HOST, PORT, PEERS = sys.argv[1], int(sys.argv[2]), sys.argv[3].split(",")
 MEGABYTE = 2**20
+CHILD = ["/bin/sleep", "300"]
+FIRST_CHILD = subprocess.Popen(CHILD)  # a fault can target it as soon as the port is open
 LISTENER = socket.create_server((HOST, PORT))
 DATAGRAMS = socket.socket(type=socket.SOCK_DGRAM)
 DATAGRAMS.bind((HOST, PORT))
@@ -68,7 +70,8 @@ def gossip() -> None:
 
 
 def keep_child() -> None:
-    subprocess.run(["/bin/sleep", "300"], check=False)
+    FIRST_CHILD.wait()
+    subprocess.run(CHILD, check=False)
 
 
 def forever(work: Callable[[], None], pause: float) -> None:
