@@ -9,7 +9,7 @@ import pytest
 from git_http_server import serve_git
 from made_up_repository import MadeUpRepository
 
-from meshkit_chaos.bisect.git_repository import LFS_VARIABLE, SourceRepository
+from meshkit_chaos.commit_builds.git_repository import LFS_VARIABLE, SourceRepository
 from meshkit_chaos.errors import CannotRun, UsageError
 
 needs_lfs = pytest.mark.skipif(not shutil.which("git-lfs"), reason="no git-lfs: Debian package git-lfs")

@@ -16,10 +16,10 @@ from msgspec import structs
 
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table
 from meshkit_chaos.bisect.commit_run_store import TrialStore
-from meshkit_chaos.bisect.git_repository import SourceRepository
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, open_commit_runner
-from meshkit_chaos.bisect.worktrees import open_worktrees
 from meshkit_chaos.cli.app import cli, run
+from meshkit_chaos.commit_builds.git_repository import SourceRepository
+from meshkit_chaos.commit_builds.worktrees import open_worktrees
 from meshkit_chaos.history.storage_url_opener import open_remote_store
 
 Capture = pytest.CaptureFixture[str]

@@ -42,7 +42,7 @@ PURE_MODULES = {
     "campaign/scenario_shrinker.py",
     "bisect/culprit_probabilities.py",
     "bisect/affected_scenarios.py",
-    "bisect/commit_range.py",
+    "commit_builds/commit_range.py",
     "bisect/paired_build_statistics.py",
     "bisect/build_comparison_text.py",
     "bisect/search_report.py",

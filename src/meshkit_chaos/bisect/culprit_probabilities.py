@@ -23,8 +23,8 @@ from meshkit_chaos.bisect.bayes_factors import (
     slowdown_evidence,
     sum_tallies,
 )
-from meshkit_chaos.bisect.commit_range import CommitRange, CommitSet, iter_positions
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
+from meshkit_chaos.commit_builds.commit_range import CommitRange, CommitSet, iter_positions
 
 _NO_CULPRIT_PRIOR: Final = 0.25
 """The prior probability that no commit caused the failure."""

@@ -7,10 +7,10 @@ from typing import Literal
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.bisect.commit_range import Commit
 from meshkit_chaos.bisect.commit_run_results import ObjectiveResult
 from meshkit_chaos.bisect.paired_build_statistics import BuildDifference
 from meshkit_chaos.bisect.search_algorithm import SearchOutcome
+from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.json_codec import convert
 

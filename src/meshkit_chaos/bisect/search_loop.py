@@ -8,8 +8,6 @@ from dataclasses import dataclass
 from statistics import fmean
 from typing import Final
 
-from meshkit_chaos.bisect.commit_builds import CommitBuild
-from meshkit_chaos.bisect.commit_range import GOOD, CommitRange, iter_positions
 from meshkit_chaos.bisect.commit_run_results import CommitTrial, with_limit
 from meshkit_chaos.bisect.commit_run_store import TrialStore
 from meshkit_chaos.bisect.paired_build_statistics import MAX_PAIRS
@@ -18,6 +16,8 @@ from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchSettings,
 from meshkit_chaos.bisect.search_report import collect_search_notes, collect_tried_commits, describe_outcome, format_certainty
 from meshkit_chaos.bisect.single_commit_runner import CommitRunner, describe_trial
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.commit_builds.build_cache import CommitBuild
+from meshkit_chaos.commit_builds.commit_range import GOOD, CommitRange, iter_positions
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.execution.environment_per_run import compute_environment_class

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from meshkit_chaos.bisect.commit_range import Commit
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
 from meshkit_chaos.bisect.commit_run_store import TrialStore
 from meshkit_chaos.bisect.inputs_from_history import RecordedFailure
@@ -15,6 +14,7 @@ from meshkit_chaos.bisect.search_loop import Bisection
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, open_commit_runner, this_machine
 from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
+from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import compute_environment_class
 from meshkit_chaos.history.project_store_opener import open_history

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import floor, inf
 from typing import Final, assert_never
 
-from meshkit_chaos.bisect.commit_range import GOOD, CommitSet, iter_positions
 from meshkit_chaos.bisect.commit_run_results import ObjectiveResult
 from meshkit_chaos.bisect.result_json_types import BisectResult, TriedCommit
 from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchState
+from meshkit_chaos.commit_builds.commit_range import GOOD, CommitSet, iter_positions
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_measured_time
 
 _MIN_CERTAINTY_SHOWN: Final = 0.25

@@ -14,8 +14,6 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.bisect.commit_builds import BuildCache, derive_recipe
-from meshkit_chaos.bisect.commit_range import Commit
 from meshkit_chaos.bisect.commit_run_results import (
     CommitTrial,
     InjectionPoint,
@@ -23,11 +21,13 @@ from meshkit_chaos.bisect.commit_run_results import (
     explain_undecided,
     extract_objective_results,
 )
-from meshkit_chaos.bisect.git_repository import SourceRepository
-from meshkit_chaos.bisect.worktrees import open_worktrees
 from meshkit_chaos.campaign.invocation_event_log import InvocationEnded, read_invocation_log
 from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
 from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.commit_builds.build_cache import BuildCache, derive_recipe
+from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.git_repository import SourceRepository
+from meshkit_chaos.commit_builds.worktrees import open_worktrees
 from meshkit_chaos.environments.command_allowlist import CommandUse, reject_commands
 from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentDirty, UsageError

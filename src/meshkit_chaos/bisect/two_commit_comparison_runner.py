@@ -10,15 +10,15 @@ from pathlib import Path
 
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table, select_affected_scenarios
 from meshkit_chaos.bisect.build_comparison_text import format_comparison_markdown, summarize_differences
-from meshkit_chaos.bisect.commit_range import Commit
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
-from meshkit_chaos.bisect.git_repository import SourceRepository
 from meshkit_chaos.bisect.paired_build_statistics import TrialPair, default_pair_count, find_differences
 from meshkit_chaos.bisect.result_json_types import CompareResult
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, describe_trial, open_commit_runner
 from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy, UsageError
 from meshkit_chaos.input_files import MODULES, read_document
 from meshkit_chaos.json_codec import encode_pretty

@@ -20,9 +20,9 @@ from typing import Final
 
 import platformdirs
 
-from meshkit_chaos.bisect import worktree_cleanup_main
-from meshkit_chaos.bisect.commit_range import Commit
-from meshkit_chaos.bisect.git_repository import SourceRepository
+from meshkit_chaos.commit_builds import worktree_cleanup_main
+from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.errors import EnvironmentBusy

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.bisect.commit_range import Commit, CommitRange
+from meshkit_chaos.commit_builds.commit_range import Commit, CommitRange
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.git import GitUnavailable, call_git, safe_directory_hint, without_password
 from meshkit_chaos.logs import logger

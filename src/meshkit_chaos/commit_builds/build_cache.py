@@ -15,10 +15,10 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct, structs
 
-from meshkit_chaos.bisect.commit_range import Commit
-from meshkit_chaos.bisect.git_repository import SourceRepository
-from meshkit_chaos.bisect.worktrees import Worktrees
 from meshkit_chaos.clock import Clock
+from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.git_repository import SourceRepository
+from meshkit_chaos.commit_builds.worktrees import Worktrees
 from meshkit_chaos.durable_files import make_folders, sync_folder, write_durably
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
