@@ -106,7 +106,10 @@ def decide(job: TrustedJob, labels: dict[str, str], digests: tuple[str, ...], *,
     log.parent.mkdir(exist_ok=True)
     build = options(
         subject=[f"{key}={value}" for key, value in labels.items()],
-        digest=[file_sha256(job.workspace / one) if (job.workspace / one).is_file() else one for one in digests],
+        digest=[
+            file_sha256(job.workspace / one) if one not in ("", TESTED) and (job.workspace / one).exists() else one
+            for one in digests
+        ],
     )
     code = job.steps.run("gate", "check", *options(policy_ref=job.ref, overrides_ref=overrides_ref), *build, *options(log=log))
     if not log.exists():

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import shutil
+import tarfile
+import tempfile
 from collections.abc import Collection
 from itertools import count
 from pathlib import Path
@@ -14,6 +16,8 @@ from meshkit_chaos.execution.native_builds import BUILD_RESULT_FILE, read_build_
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.logs import logger
+from meshkit_chaos.native_binaries.directory_content import copy_content, list_build
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
 
 BINARIES: Final = Path("chaos-binaries")
 
@@ -29,7 +33,7 @@ def build_and_keep(steps: Steps, environment: str, *, taken: Collection[Path | N
     shutil.rmtree(out, ignore_errors=True)
     (out / "bin").mkdir(parents=True)
     (out / "SHA256SUMS").touch()
-    if not Path(environment).is_file() or not load_environment_file(Path(environment)).binaries:
+    if not Path(environment).is_file() or not (declared := load_environment_file(Path(environment)).binaries):
         logger.info(f"{environment} has no binaries to build")
         return None
     steps.run("native", "build", *options(env=environment, out=out, allow_commands=True))
@@ -38,10 +42,22 @@ def build_and_keep(steps: Steps, environment: str, *, taken: Collection[Path | N
     sums = []
     for binary in read_build_report(out).binaries:
         if binary.ok and binary.facts is not None:
-            copy = out / "bin" / binary.name
-            shutil.copy(binary.facts.path, copy)
-            if file_sha256(copy) != binary.facts.digest:
-                raise CannotRun(f"{binary.facts.path} changed after it was built", hint="give each binary its own path")
-            sums.append(f"{binary.facts.digest}  bin/{binary.name}\n")
+            copy = _keep_copy(binary.facts, out / "bin" / binary.name, is_source=not declared[binary.name].build)
+            sums.append(f"{file_sha256(copy)}  bin/{copy.name}\n")
     (out / "SHA256SUMS").write_text("".join(sums), encoding="utf-8")
     return out
+
+
+def _keep_copy(facts: BinaryFacts, copy: Path, *, is_source: bool) -> Path:
+    """Copy a binary, and return the new file. A directory becomes an archive, because artifacts lose modes and links."""
+    if facts.is_directory:
+        entries, copy = list_build(Path(facts.path), is_source=is_source), Path(f"{copy}.tar")
+        with tempfile.TemporaryDirectory() as scratch, tarfile.open(copy, "w") as archive:
+            copy_content(entries, tree := Path(scratch, copy.stem))
+            archive.add(tree, arcname=tree.name)
+            digest = file_sha256(tree)
+    else:
+        digest = file_sha256(Path(shutil.copy(facts.path, copy)))
+    if digest != facts.digest:
+        raise CannotRun(f"{facts.path} changed after it was built", hint="give each binary its own path")
+    return copy

@@ -26,6 +26,7 @@ from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
 from meshkit_chaos.native_binaries.build import BuildContext, build
+from meshkit_chaos.native_binaries.directory_content import copy_content, list_content
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
 
@@ -172,7 +173,7 @@ class BuildCache:
             record = decode(path.read_bytes(), CommitBuild)
         except (msgspec.MsgspecError, ValueError):
             return None
-        return record if all((self._binaries / digest).is_file() for digest in record.digests.values()) else None
+        return record if all((self._binaries / digest).exists() for digest in record.digests.values()) else None
 
     def _build_commit(self, commit: Commit) -> CommitBuild:
         """Build a commit's binaries in a temporary worktree, and store them.
@@ -201,6 +202,13 @@ class BuildCache:
     def _store_binary(self, file: Path, digest: str) -> None:
         """Copy a binary into the cache under its digest, atomically and durably."""
         make_folders(self._binaries)
+        if file.is_dir():
+            if not (self._binaries / digest).exists():
+                partial = self._binaries / ".new-directory"
+                shutil.rmtree(partial, ignore_errors=True)
+                copy_content(list_content(file), partial)
+                partial.replace(self._binaries / digest)
+            return
         partial = self._binaries / ".new"
         with file.open("rb") as source, partial.open("wb") as copy:
             shutil.copyfileobj(source, copy)

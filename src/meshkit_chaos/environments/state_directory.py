@@ -37,7 +37,7 @@ class MemberSpec(Struct, frozen=True, kw_only=True):
 
     ``folder`` is its data directory, and ``values`` fill the templates of its checks. ``files`` are written below ``folder``
     before the first start, with secrets not filled in. ``binary`` names one of the environment's binaries, whose copy the
-    member then runs.
+    member then executes. ``builds`` names all the binaries that it runs or reads.
 
     ``client`` marks a program that uses the system under test, and ``once`` a client that exits when its work is done.
     ``dependency`` marks a service that the members need.
@@ -61,6 +61,7 @@ class MemberSpec(Struct, frozen=True, kw_only=True):
     disk: int = 0
     dependency: bool = False
     user: str = ""
+    builds: tuple[str, ...] = ()
 
     @property
     def is_mesh_member(self) -> bool:

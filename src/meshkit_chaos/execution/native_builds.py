@@ -17,6 +17,7 @@ from meshkit_chaos.git import git_output
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.build_report import BuildReport
+from meshkit_chaos.scenario.binary_references import programs_in_binary
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 
@@ -83,7 +84,8 @@ def _run_builds(
     try:
         for binary in binaries:
             logger.info(f"{binary.name}: {' '.join(binary.build) or 'nothing to build'}")
-            results.append(build(binary, path=render(binary.path, values), context=context))
+            programs = programs_in_binary(structs.replace(description, vars=description.vars | variables), binary.name)
+            results.append(build(binary, path=render(binary.path, values), context=context, programs=programs))
     except KeyboardInterrupt:
         note_stop_signal()
         raise CannotRun("interrupted; the running build was killed, and no result was written") from None

@@ -21,6 +21,7 @@ from meshkit_chaos.history.project_store_opener import read_history
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
+from meshkit_chaos.native_binaries.directory_content import hash_content, list_build
 
 if TYPE_CHECKING:
     from meshkit_chaos.gate.audit_log import VerifiedLog
@@ -222,8 +223,10 @@ def try_store_decision(store: Store, decision: Decision) -> None:
 
 
 def file_sha256(path: Path) -> str:
-    """Return the SHA-256 digest of a binary in hexadecimal. Raises UsageError if the file cannot be read."""
+    """Return the SHA-256 digest of a file or a directory build. Raises UsageError if it cannot be read."""
     try:
+        if path.is_dir():
+            return hash_content(list_build(path, is_source=True))
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
     except OSError as error:

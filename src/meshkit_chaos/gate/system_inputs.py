@@ -17,6 +17,7 @@ from msgspec import structs
 
 from meshkit_chaos.gate.commit_name_resolution import tree_hash
 from meshkit_chaos.git import git_output, read_committed_file, run_git
+from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables, launch_texts
 from meshkit_chaos.scenario.environment_file_model import DependencyDescription, EnvironmentDescription, MemberDescription
 
 _DIRECTORY: Final = "${environment.dir}"
@@ -33,7 +34,6 @@ _SCRIPT_WORD: Final = re.compile(r"[\w./-]+")
 _PATH_WORD: Final = re.compile(r"[\w./*][\w./*-]*")
 _SHELL_VARIABLE: Final = re.compile(r"\$\w+|\$\{\w+\}")
 _SOURCING: Final = re.compile(r"(^|[\s;&])(\.|source|sh|bash)\s")
-_VARIABLE: Final = re.compile(r"\$\{var\.([^}]+)\}")
 _JOINED: Final = re.compile(r"\$\{joined\.([^}]+)\}")
 _PORT: Final = re.compile(r"\$\{[^}]*\.port\.[^}]+\}")
 _PLACEHOLDER: Final = re.compile(r"\$\{[^}]+\}")
@@ -43,7 +43,9 @@ _SEPARATORS: Final = re.compile(r"""[\s=,:'"]""")
 def runs_interpreter(environment: EnvironmentDescription, read_script: Callable[[str], str]) -> bool:
     """Return whether a member's recorded digest may be that of an interpreter or wrapper, which does not identify a build."""
     for member in environment.members:
-        words = [_expand_variables(environment, word) for word in member.command]
+        if binaries_used_by(member) and not any(_DIRECTORY in text for text in launch_texts(member)):
+            continue
+        words = [expand_variables(environment, word) for word in member.command]
         if not words or _SHELLS.fullmatch(name := posixpath.basename(words[0])):
             return True
         if any(_hides_build(word, words) for word in (words if name in _REPLACED_WRAPPERS else words[:1])):
@@ -76,7 +78,7 @@ def system_settings(environment: EnvironmentDescription) -> object:
     text = json.dumps([settings, environment.env], sort_keys=True)
     text = _JOINED.sub(lambda found: repr(environment.joined.get(found[1])), text)
     numbers: dict[str, str] = {}
-    text = _PORT.sub(lambda found: numbers.setdefault(found[0], f"port {len(numbers)}"), _expand_variables(environment, text))
+    text = _PORT.sub(lambda found: numbers.setdefault(found[0], f"port {len(numbers)}"), expand_variables(environment, text))
     if all(member.command for member in environment.members):
         return text
     return text, environment.members, environment.vars  # something else starts them, and any variable may configure it
@@ -139,7 +141,7 @@ def _find_folder(environment: EnvironmentDescription, tracked: Collection[str], 
 def _script_arguments(environment: EnvironmentDescription, folder: str) -> Iterator[tuple[str, bool]]:
     """Yield the path of each file that a shell, a wrapper or an interpreter gets to run, and whether it is a shell script."""
     for program in _programs(environment):
-        words = [word for text in program.command for word in _SEPARATORS.split(_expand_variables(environment, text))]
+        words = [word for text in program.command for word in _SEPARATORS.split(expand_variables(environment, text))]
         runner = ""
         for word in words:
             name = posixpath.basename(word)
@@ -192,21 +194,16 @@ def _words_in_settings(environment: EnvironmentDescription) -> set[str]:
     texts = list(environment.env.values())
     for program in _programs(environment):
         texts += (*program.command[1:], *program.env.values(), *program.files.values())
-    texts = [_expand_variables(environment, text) for text in texts]
+    texts = [expand_variables(environment, text) for text in texts]
     return {word for text in texts for word in (text, *_SEPARATORS.split(text)) if "\n" not in word}
 
 
 def _launcher_paths(environment: EnvironmentDescription, folder: str) -> set[str]:
     """Return the paths of the programs below or beside ``folder``, which may be scripts that start something else."""
-    programs = {_expand_variables(environment, one.command[0]) for one in _programs(environment) if one.command}
+    programs = {expand_variables(environment, one.command[0]) for one in _programs(environment) if one.command}
     inside = (program.replace(_DIRECTORY, ".") for program in programs if "/" in program)
     return {posixpath.normpath(posixpath.join(folder, program)) for program in inside if not program.startswith("/")}
 
 
 def _script_words(script: str) -> list[str]:
     return _SCRIPT_WORD.findall(_COMMENT_LINE.sub("", script))
-
-
-def _expand_variables(environment: EnvironmentDescription, text: str) -> str:
-    """Replace each ``${var.NAME}`` in a text with the environment's value."""
-    return _VARIABLE.sub(lambda found: environment.vars.get(found[1], ""), text)

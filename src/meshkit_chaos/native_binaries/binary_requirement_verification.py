@@ -10,7 +10,8 @@ import hashlib
 import os
 import platform
 import stat
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -18,11 +19,13 @@ import msgspec
 
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.native_binaries.bounds_checked_reader import ByteSource, Malformed
+from meshkit_chaos.native_binaries.directory_content import hash_content, list_build
 from meshkit_chaos.native_binaries.leftover_dotnet_runtime_files import describe_runtime_files
 from meshkit_chaos.native_binaries.native_code_detection import classify
 from meshkit_chaos.native_binaries.pe import read_pe
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_file_model import NativeRequirement
+from meshkit_chaos.text_formatting import format_count
 
 MAX_FILE_BYTES: Final = 4 * 1024**3
 """A larger file is not a program and would take too long to scan. A sparse file can claim any size."""
@@ -85,6 +88,35 @@ def verify(path: Path, *, sbom: Path | None = None) -> BinaryFacts:
     return msgspec.structs.replace(facts, evidence=(*facts.evidence, *_describe_sibling_files(path)), sbom=sbom_hash)
 
 
+def verify_directory(
+    root: Path, *, programs: Sequence[str], is_source: bool = False, without: Collection[Path] = ()
+) -> tuple[BinaryFacts, ...]:
+    """Return the facts about a directory build, once for each of the ``programs`` in it, or else once. Raises NotReadable."""
+    if "" in programs:
+        raise NotReadable(f"{root} is a directory, so the command must name a program in it: ${{binary.NAME}}/PROGRAM")
+    try:
+        entries = list_build(root, is_source=is_source, without=without)
+        digest = hash_content(entries)
+    except OSError as error:
+        raise NotReadable(f"{error.filename or root} cannot be used: {error.strerror}", hint="check the path") from error
+    reason = "it is a directory, and no command executes a program in it; to accept that, set `native: any`"
+    found = {name: verify(root / name) for name in programs if "${" not in name} or {
+        "": BinaryFacts(path="", digest="", size=0, format="", binary_class="unknown", refusals=(reason,))
+    }
+    return tuple(
+        msgspec.structs.replace(
+            facts,
+            path=str(root),
+            digest=digest,
+            size=sum(entry.size for entry in entries),
+            format="directory",
+            evidence=(format_count(sum(entry.kind != "directory" for entry in entries), "file"), *facts.evidence),
+            refusals=tuple(f"{name}: {text}" if name else text for text in facts.refusals),
+        )
+        for name, facts in found.items()
+    )
+
+
 def examine(descriptor: int, *, path: str) -> BinaryFacts:
     """Classify the file behind an open descriptor. A read error gives the class ``damaged``."""
     source = FileSource(descriptor)
@@ -137,14 +169,15 @@ def host_platform() -> str:
 
 
 def find_violations(
-    facts: BinaryFacts, *, requirement: NativeRequirement, runtime: str = "", digest: str = ""
+    *found: BinaryFacts, requirement: NativeRequirement, runtime: str = "", digest: str = ""
 ) -> tuple[str, ...]:
     """Return the reasons why a binary does not meet its requirements. Empty if it meets them.
 
     ``runtime`` is the expected runtime identifier, and ``digest`` the expected SHA-256. The digest is always checked. The
     platform is not checked if the requirement is ``any``.
     """
-    return tuple(_iter_violations(facts, requirement=requirement, runtime=runtime, digest=digest))
+    reasons = (_iter_violations(facts, requirement=requirement, runtime=runtime, digest=digest) for facts in found)
+    return tuple(dict.fromkeys(chain.from_iterable(reasons)))
 
 
 def _iter_violations(facts: BinaryFacts, *, requirement: NativeRequirement, runtime: str, digest: str) -> Iterator[str]:

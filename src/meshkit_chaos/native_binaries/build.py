@@ -12,11 +12,11 @@ import os
 import re
 import signal
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.native_binaries.binary_requirement_verification import (
@@ -25,6 +25,7 @@ from meshkit_chaos.native_binaries.binary_requirement_verification import (
     find_violations,
     host_platform,
     verify,
+    verify_directory,
 )
 from meshkit_chaos.native_binaries.build_report import BuiltBinary
 from meshkit_chaos.process_groups import killed_with_this_process
@@ -66,8 +67,11 @@ class BuildContext(Struct, frozen=True, kw_only=True):
     clock: Clock
 
 
-def build(binary: BinaryDescription, *, path: str, context: BuildContext) -> BuiltBinary:
-    """Build a binary if it has a build command, and verify the result. Build failures are returned, not raised."""
+def build(binary: BinaryDescription, *, path: str, context: BuildContext, programs: Sequence[str] = ()) -> BuiltBinary:
+    """Build a binary if it has a build command, and verify the result. Build failures are returned, not raised.
+
+    ``programs`` are the files that commands execute, if the binary is a directory.
+    """
     file = context.base / path
     before = _digest_if_readable(file)
     started_ns = context.clock.monotonic_ns()
@@ -76,9 +80,13 @@ def build(binary: BinaryDescription, *, path: str, context: BuildContext) -> Bui
     seconds = (context.clock.monotonic_ns() - started_ns) / 1e9
     facts: BinaryFacts | None = None
     try:
-        facts = verify(file, sbom=context.base / binary.sbom if binary.sbom else None)
+        if file.is_dir():
+            found = verify_directory(file, programs=programs, is_source=not binary.build, without=[context.logs])
+        else:
+            found = (verify(file),)
+        facts = structs.replace(found[0], sbom=digest_of(context.base / binary.sbom) if binary.sbom else "")
         wanted = binary.runtime or host_platform()
-        problems += find_violations(facts, requirement=binary.native, runtime=wanted, digest=binary.digest)
+        problems += find_violations(*found, requirement=binary.native, runtime=wanted, digest=binary.digest)
     except NotReadable as error:
         problems.append(f"the build did not produce its output: {error.message}")
     return BuiltBinary(

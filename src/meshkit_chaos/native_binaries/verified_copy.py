@@ -1,28 +1,36 @@
 """Copies a binary to a private directory, verifies the copy, and ensures that exactly that copy is run.
 
 A copy that does not meet the requirements is rejected with EnvironmentProblem. Before each run, the copy is opened and hashed,
-and then executed through the same descriptor, so a substituted file is never run.
+and then executed through the same descriptor, so a substituted file is never run. A directory is hashed once. After that, the
+sizes and times of its files are checked, because hashing it again would delay each restart.
 """
 
 from __future__ import annotations
 
 import hashlib
+import json
 import os
+import shutil
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from msgspec import structs
 
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.binary_requirement_verification import (
     NotReadable,
     examine,
     find_violations,
     open_regular_file,
+    verify_directory,
 )
 from meshkit_chaos.native_binaries.binary_requirement_verification import digest_of as sbom_digest
+from meshkit_chaos.native_binaries.directory_content import copy_content, find_ignored_paths, list_content
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_file_model import NativeRequirement
+from meshkit_chaos.text_formatting import format_list
 
 COPIES_DIR: Final = ".binaries"
 """A subdirectory of the environment's data directory. No member's name can start with a dot."""
@@ -43,32 +51,83 @@ def copy_and_verify(
     runtime: str,
     digest: str = "",
     sbom: Path | None = None,
+    programs: Sequence[str] = (),
+    is_source: bool = False,
 ) -> BinaryFacts:
     """Copy a built binary, verify the copy against the requirements, and return the facts about it.
 
+    For a directory, ``programs`` are the files that commands execute, and ``is_source`` means that no command builds it.
     Raises EnvironmentProblem, and deletes the copy, if the binary does not meet the requirements.
     """
     try:
         sbom_hash = sbom_digest(sbom) if sbom is not None else ""
-        _copy_read_only(built, copy, name)
-        descriptor = open_regular_file(copy)
-        try:
-            facts = examine(descriptor, path=str(built))
-        finally:
-            os.close(descriptor)
+        if built.is_dir():
+            _copy_directory(built, copy, name, is_source=is_source)
+            found = verify_directory(copy, programs=programs)
+        else:
+            _copy_read_only(built, copy, name)
+            with os.fdopen(open_regular_file(copy), "rb") as file:
+                found = (examine(file.fileno(), path=str(built)),)
     except NotReadable as error:
         hint = "build it with `meshkit-chaos native build --env FILE --allow-commands`, where FILE is the environment file"
-        raise EnvironmentProblem(f"binary {name}: {error.message}", hint=hint) from error
-    violations = find_violations(facts, requirement=requirement, runtime=runtime, digest=digest)
+        raise EnvironmentProblem(f"binary {name}: {error.message.replace(str(copy), str(built))}", hint=hint) from error
+    facts = structs.replace(found[0], path=str(built))
+    violations = find_violations(*found, requirement=requirement, runtime=runtime, digest=digest)
     if violations:
-        copy.unlink()
+        shutil.rmtree(copy) if facts.is_directory else copy.unlink()
         raise EnvironmentProblem(
             f"binary {name} was not run: {'; '.join(violations)} ({built})",
             hint="build it again, and pass the new result with --built"
             if digest and facts.digest != digest
+            else "to run code that is not native, set `native: any`"
+            if facts.is_directory
             else "see `native verify`",
         )
     return structs.replace(facts, sbom=sbom_hash, name=name)
+
+
+def _copy_directory(built: Path, copy: Path, name: str, *, is_source: bool) -> None:
+    """Copy a directory build, and record the size and time of each copied file."""
+    try:
+        if ignored := find_ignored_paths(built) if is_source else []:
+            names = format_list(repr(str(path.relative_to(built))) for path in ignored)
+            logger.info(f"binary {name} has no `build` command, so it excludes what git ignores: {names}")
+        entries = list_content(built, without=ignored)
+        copy.parent.mkdir(mode=0o700, exist_ok=True)
+        copy_content(entries, copy)
+        stamps = {entry.name: _stamp(f"{copy}/{entry.name}") for entry in entries if entry.kind != "directory"}
+        _stamps_file(copy).write_text(json.dumps(stamps), encoding="ascii")
+    except OSError as error:
+        raise EnvironmentProblem(
+            f"binary {name} cannot be copied: {error.filename or built}: {error.strerror}",
+            hint="check its `path`, which should hold only the files that the members need",
+        ) from error
+
+
+def _stamps_file(copy: Path) -> Path:
+    return copy.with_name(f".{copy.name}.json")
+
+
+def _stamp(path: str) -> str:
+    status = os.lstat(path)
+    return f"{status.st_ino} {status.st_size} {status.st_mtime_ns}"
+
+
+def require_unchanged_copy(copy: Path, facts: BinaryFacts, *, name: str) -> None:
+    """Raise EnvironmentProblem if a verified file has changed. Members may add files, such as caches, to a directory."""
+    if not facts.is_directory:
+        os.close(open_verified_copy(copy, facts, name=name))
+        return
+    try:
+        stamps = json.loads(_stamps_file(copy).read_bytes())
+        changed = next((f"{copy}/{path}" for path, stamp in stamps.items() if _stamp(f"{copy}/{path}") != stamp), "")
+    except OSError as error:
+        changed = error.filename
+    if changed:
+        raise EnvironmentProblem(
+            f"binary {name} was not run: {changed} was changed after it was verified",
+            hint="all members share this copy, so keep the files that a member changes in ${member.dir}",
+        )
 
 
 def _copy_read_only(built: Path, copy: Path, name: str) -> None:

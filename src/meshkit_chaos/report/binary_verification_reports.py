@@ -25,9 +25,13 @@ def format_size(size: int) -> str:
     return f"{size / _KB:.1f} kB" if size >= _KB else f"{size} bytes"
 
 
+def _describe_class(facts: BinaryFacts) -> str:
+    return f"directory, {facts.binary_class}".removesuffix(", unknown") if facts.is_directory else facts.binary_class
+
+
 def summarise_binary(facts: BinaryFacts) -> str:
     """Describe a verified binary in one line: its kind (such as native), toolchain, platforms, size, build id and SBOM."""
-    parts = [facts.binary_class, facts.toolchain, *facts.platforms, format_size(facts.size)]
+    parts = [_describe_class(facts), facts.toolchain, *facts.platforms, format_size(facts.size)]
     parts += [f"build id {facts.build_id}"] if facts.build_id else []
     parts += [f"SBOM {facts.sbom}"] if facts.sbom else []
     return ", ".join(filter(None, parts))
@@ -38,7 +42,7 @@ def format_verification(facts: BinaryFacts, problems: tuple[str, ...]) -> str:
     answer = "REJECTED" if problems else "accepted"
     toolchain = f" by {facts.toolchain}" if facts.toolchain else ""
     platforms = f", {', '.join(facts.platforms)}" if facts.platforms else ""
-    lines = [f"{facts.path}: {answer}: {facts.binary_class}{toolchain}{platforms}, {format_size(facts.size)}"]
+    lines = [f"{facts.path}: {answer}: {_describe_class(facts)}{toolchain}{platforms}, {format_size(facts.size)}"]
     lines += [f"  problem: {reason}" for reason in problems]
     lines += [f"  evidence: {reason}" for reason in facts.evidence]
     lines += [f"  needs: {', '.join(facts.linked)}"] if facts.linked else []

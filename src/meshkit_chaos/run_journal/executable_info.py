@@ -28,7 +28,8 @@ class BinaryFacts(Struct, frozen=True, kw_only=True):
     ``toolchain``: ``dotnet``, ``go``, ``rust``, ``graalvm``, ``c or c++``, or empty if unknown. ``platforms``: runtime
     identifiers such as ``linux-x64``. ``linked``: the libraries that it links to. ``digest``: the SHA-256 of the file.
     ``sbom``: the SHA-256 of its software bill of materials. ``path``: the path as it was given. ``name``: its name in the
-    environment file, if it has one.
+    environment file, if it has one. For a directory, ``format`` is ``directory``, ``digest`` and ``size`` cover all its
+    files, and the other fields describe the program that members execute from it, if any.
     """
 
     path: str
@@ -47,3 +48,7 @@ class BinaryFacts(Struct, frozen=True, kw_only=True):
     linked: tuple[str, ...] = ()
     sbom: str = ""
     name: str = ""
+
+    @property
+    def is_directory(self) -> bool:
+        return self.format == "directory"

@@ -3,7 +3,7 @@
 Strings may contain templates, which are expanded at deployment: ``${member.name}``, ``${member.index}`` (from 1),
 ``${member.host}``, ``${member.dir}``, ``${member.port.NAME}``, ``${environment.dir}`` (the file's directory), ``${var.NAME}``,
 ``${joined.NAME}``, ``${secret.NAME}``, ``${client.NAME.host}``, ``${client.NAME.port.PORT}``, the same two for a
-``dependency``, ``${certificate.FILE}``, and ``${binary.NAME}`` as a program.
+``dependency``, ``${certificate.FILE}``, and ``${binary.NAME}``.
 
 Secrets are only references here. Their values are read when they are used, and never appear in a YAML file, state file or
 record.
@@ -11,8 +11,7 @@ record.
 
 from __future__ import annotations
 
-import re
-from typing import Any, Final, Literal, TypeVar, cast
+from typing import Any, Literal, TypeVar, cast
 
 from msgspec import Struct
 
@@ -132,10 +131,6 @@ class SecretSource(Struct, frozen=True, kw_only=True):
     file: str | None = None
 
 
-BINARY_TEMPLATE: Final = re.compile(r"\$\{binary\.([^{}$\s]*)\}")
-"""Matches a ``${binary.NAME}`` template, and captures the name."""
-
-
 class LeverCommand(Struct, frozen=True, kw_only=True):
     """The user's command for one action (lever), such as kill, on a member of a system that is already running.
 
@@ -185,7 +180,7 @@ class ObserveSettings(Struct, frozen=True, kw_only=True):
 
 
 class BinaryDescription(Struct, frozen=True, kw_only=True):
-    """An executable that members run, and how to build and verify it.
+    """A file or directory that members run or read, and how to build and verify it.
 
     Paths are relative to the environment file. ``build`` is empty if nothing is built. ``runtime`` is the required runtime
     identifier (empty: this machine's). ``digest`` is the required SHA-256 (empty: any).
@@ -380,9 +375,3 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
         """The longest time that a member or dependency may take to become ready."""
         checks = (self.ready, *(dependency.ready for dependency in self.dependencies))
         return max((ready.within for ready in checks if ready is not None), default=Duration(0))
-
-
-def binary_name_of(command: tuple[str, ...]) -> str:
-    """Return NAME if a command's program is the template ``${binary.NAME}``, and an empty string otherwise."""
-    found = BINARY_TEMPLATE.fullmatch(command[0]) if command else None
-    return found[1] if found is not None else ""

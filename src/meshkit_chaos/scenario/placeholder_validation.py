@@ -6,7 +6,8 @@ There are no escapes and no defaults: every ``${`` must start a known reference.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
 from typing import Final
 
 from meshkit_chaos.yaml_loading.name_suggestions import close_names
@@ -46,6 +47,10 @@ class TemplateNames:
             "binary": self.binaries,
             "certificate": self.certificates,
         }
+
+    def with_binaries(self, names: Iterable[str]) -> TemplateNames:
+        """Return these names with ``${binary.NAME}`` added, for the settings that a program is started with."""
+        return replace(self, binaries=frozenset(names))
 
     def names(self) -> tuple[str, ...]:
         """Return the full name, such as ``var.NAME``, of every ``${…}`` template that is known to be valid."""

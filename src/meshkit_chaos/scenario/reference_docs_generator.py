@@ -37,7 +37,7 @@ Strings that "may contain templates" can refer to `${member.name}`, `${member.in
 `${joined.NAME}`, `${client.NAME.host}`, `${client.NAME.port.PORT}`, `${dependency.NAME.host}`,
 `${dependency.NAME.port.PORT}` and `${secret.NAME}`.
 A secret is read when it is used, and appears as `[secret NAME]` in all output. An IPv6 address gets brackets when it follows
-`://` or precedes a port. Attached environments have no `${member.dir}`. The first argument of a command can be
+`://` or precedes a port. Attached environments have no `${member.dir}`. `command`, `env` and `files` can use
 `${binary.NAME}`, which refers to one of the environment's `binaries`.
 """
 _HEADINGS: Final[dict[DocumentKind, str]] = {

@@ -293,8 +293,8 @@ _TABLE: Final = (
     ),
     Rule(
         id="MC141", name="binary",
-        reason="`${binary.NAME}` must be the first item of a command. A wrapper program in front of it could run a different "
-        "file from the one that meshkit-chaos verified.",
+        reason="A native binary must be the first item of a command. A wrapper program in front of it could run a different "
+        "file from the one that meshkit-chaos verified. Only a binary with `native: any` can be passed to another program.",
         bad='command: [nice, "${binary.meshkit}"]', good='command: ["${binary.meshkit}", --port, "7946"]',
     ),
     Rule(
@@ -321,6 +321,12 @@ _TABLE: Final = (
         reason="`extends` must name a readable environment file by a relative path, without a cycle. `remove` can list only "
         "inherited keys. An abstract file can only be extended.",
         bad="extends: [base.yaml, network.yaml]", good="extends: base.yaml",
+    ),
+    Rule(
+        id="MC146", name="unused-binary", severity="warning",
+        reason="Members run a build only through `${binary.NAME}`. If a command names the file by its path instead, `bisect` "
+        "and `compare` would run the same file for every commit.",
+        bad='command: [python3, "${environment.dir}/app/main.py"]', good='command: [python3, "${binary.app}/main.py"]',
     ),
     *OTHER_FILE_RULES,
 )  # fmt: skip

@@ -50,10 +50,10 @@ RuntimeId = Annotated[
 
 
 class BinaryText(StrictModel):
-    """An executable that the members run. Each run copies it, verifies the copy, and executes exactly that copy."""
+    """A file or directory that the members run or read. Each run copies it, verifies the copy, and uses exactly that copy."""
 
     path: Line = required_key(
-        "The path of the built binary, relative to this file. May contain `${var.NAME}`.", examples=["out/meshkit"]
+        "The path of the file or directory, relative to this file. May contain `${var.NAME}`.", examples=["out/meshkit"]
     )
     build: ArgumentList | None = optional_key(
         "The build command that `native build` runs, as a list of arguments (no shell). Without it, the file is only verified.",
@@ -81,7 +81,8 @@ class BinaryText(StrictModel):
     )
     native: NativeRequirement | None = optional_key(
         "Which binaries are accepted. `required`: only native code, compiled ahead of time. `embeds-interpreter`: also "
-        "programs with a bundled interpreter. `any`: every file, although its class is still recorded.",
+        "programs with a bundled interpreter. `any`: also scripts, bytecode and configuration. In a directory, this "
+        "applies to the programs that commands execute.",
         BinaryDescription.native,
     )
     digest: Sha256 | None = optional_key(

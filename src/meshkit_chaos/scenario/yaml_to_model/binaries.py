@@ -1,13 +1,14 @@
 """Building and linting of the ``binaries`` of an environment file, and of the commands that run them.
 
-Lint rejects a command that could run something other than the verified binary.
+Lint rejects a command that could run something other than the verified native binary.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Mapping
 
-from meshkit_chaos.scenario.environment_file_model import BINARY_TEMPLATE, BinaryDescription, EnvironmentDescription
+from meshkit_chaos.scenario.binary_references import BINARY_TEMPLATE, binaries_used_by, binary_name_of
+from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
 from meshkit_chaos.scenario.health_check_lint import lint_template
 from meshkit_chaos.scenario.lint.valid_template_variables import secret_vars_of
 from meshkit_chaos.scenario.placeholder_validation import TemplateNames
@@ -21,25 +22,40 @@ def build_binary_descriptions(texts: dict[str, BinaryText] | None) -> dict[str, 
     return {name: build_value(BinaryDescription, text, name=name, path=text.path) for name, text in (texts or {}).items()}
 
 
-def lint_command(arguments: tuple[str, ...], *, at: Location, known: TemplateNames, binaries: frozenset[str]) -> None:
-    """Lint the ``${…}`` templates in a command, and require ``${binary.NAME}`` to be the whole first argument.
+def lint_command(
+    arguments: tuple[str, ...], *, at: Location, known: TemplateNames, binaries: Mapping[str, BinaryDescription]
+) -> None:
+    """Lint the ``${…}`` templates in a command, and require a native binary to be the command's program.
 
-    A wrapper program in front of the binary could run something other than the verified file. ``at`` is the command's location
-    in the YAML file. ``known`` and ``binaries`` are the names that its templates may use.
+    A wrapper program in front of the binary could run something other than the verified file.
     """
+    program = binary_name_of(arguments)
     for number, argument in enumerate(arguments):
-        place = at.child(number)
-        if "${binary." not in argument:
-            lint_template(argument, at=place, known=known)
-        elif number == 0 and BINARY_TEMPLATE.fullmatch(argument):
-            lint_template(argument, at=place, known=replace(known, binaries=binaries))
-        else:
-            hint = 'command: ["${binary.NAME}", …]'
-            place.report(
-                "MC141",
-                "${binary.NAME} is allowed only as the first item of the command, with no other text in that item",
-                hint=hint,
-            )
+        place, names = at.child(number), BINARY_TEMPLATE.findall(argument)
+        lint_template(argument, at=place, known=known.with_binaries(binaries))
+        if names and number == 0 and not program:
+            hint = 'write "${binary.NAME}", or "${binary.NAME}/PATH" for a program in a directory'
+            place.report("MC141", f"{argument!r} is neither a binary nor a file in one", hint=hint)
+        elif native := [name for name in names if name != program and name in binaries and binaries[name].native != "any"]:
+            _report_indirect_use(native[0], place)
+
+
+def _report_indirect_use(name: str, at: Location) -> None:
+    at.report(
+        "MC141",
+        f"the binary {name} must be native code, so it must be the first item of the command",
+        hint=f"if it holds interpreted code or configuration, add `native: any` to binaries.{name}",
+    )
+
+
+def _lint_use(binary: BinaryDescription, description: EnvironmentDescription, at: Location) -> None:
+    """Report a binary that nothing uses, and a native binary that appears only in variables and files."""
+    template = f"${{binary.{binary.name}}}"
+    if binary.name not in binaries_used_by(*description.all_programs):
+        hint = f"use {template} in `command` or `env` instead of its path, or remove the binary"
+        at.report("MC146", f"no command uses the binary {binary.name}, so no run tests it", hint=hint, of_key=True)
+    elif binary.native != "any" and not any(template in word for one in description.all_programs for word in one.command):
+        _report_indirect_use(binary.name, at)
 
 
 def lint_binaries(description: EnvironmentDescription, at: Location) -> None:
@@ -53,6 +69,7 @@ def lint_binaries(description: EnvironmentDescription, at: Location) -> None:
         member=(),
     )
     for name, binary in description.binaries.items():
+        _lint_use(binary, description, at.child("binaries", name))
         lint_template(binary.path, at=at.child("binaries", name, "path"), known=variables)
         for position, argument in enumerate(binary.build):
             if "${" in argument:

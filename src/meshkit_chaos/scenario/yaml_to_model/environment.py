@@ -86,7 +86,7 @@ def _lint_templates(text: EnvironmentText, description: EnvironmentDescription, 
     """Report invalid ``${…}`` templates under the ``env`` and ``joined`` keys of an environment file."""
     known = template_names_of(description)
     for name, value in (text.env or {}).items():
-        lint_template(value, at=at.child("env", name), known=known)
+        lint_template(value, at=at.child("env", name), known=known.with_binaries(description.binaries))
     inside = replace(known, joined=frozenset(), secrets=frozenset())
     for name, joined in description.joined.items():
         _lint_joined(joined, description, at=at.child("joined", name), known=inside)

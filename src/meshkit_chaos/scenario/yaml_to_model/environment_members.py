@@ -77,7 +77,7 @@ def lint_members(text: EnvironmentText, description: EnvironmentDescription, at:
     for place, own, built in members_with_overrides(text, description, at):
         known = replace(template_names_of(description), ports=frozenset(built.ports))
         for name, value in (own.env or {}).items():
-            lint_template(value, at=place.child("env", name), known=known)
+            lint_template(value, at=place.child("env", name), known=known.with_binaries(description.binaries))
     counted = isinstance(text.members, CountedMembers)
     seen: set[str] = set()
     for number, member in enumerate(description.members):

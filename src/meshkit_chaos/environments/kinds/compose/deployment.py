@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import shutil
 from pathlib import Path
 from typing import Final
 
 from msgspec import Struct
 
+from meshkit_chaos.environments.installed_binaries import copies_of, install_in_thread
 from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
 from meshkit_chaos.environments.kinds.compose.compose_model import external_names
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
@@ -35,23 +35,14 @@ from meshkit_chaos.environments.kinds.compose.shared_data import find_missing_so
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
-from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of
-from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
-from meshkit_chaos.native_binaries.verified_copy import copy_and_verify, open_verified_copy
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 
 QUIET_S: Final = 1.0
 """How long the Engine may go on creating resources that a killed Compose process had requested."""
 _EXECUTABLE_BY_ALL: Final = 0o555
-
-
-def require_unchanged_binary(spec: MemberSpec, state: EnvironmentState) -> None:
-    """Raise EnvironmentProblem if the copy of a member's binary has changed since it was verified."""
-    if spec.binary:
-        os.close(open_verified_copy(Path(spec.argv[0]), state.binaries[spec.binary], name=spec.binary))
 
 
 class _Isolation(Struct, frozen=True, kw_only=True):
@@ -75,20 +66,10 @@ class ProjectDeployment:
         self._isolation = UndoRecords(folder / "isolation", _Isolation)
         self._compose_finished = False
 
-    def install_binaries(self) -> dict[str, BinaryFacts]:
+    async def install_binaries(self) -> dict[str, BinaryFacts]:
         """Copy and verify every binary that a member runs, and return the results by binary name."""
-        base_dir, facts = Path(self._state.description.path).parent, {}
-        for name, spec in {spec.binary: spec for spec in self._state.members if spec.binary}.items():
-            binary, copy = self._state.description.binaries[name], Path(spec.argv[0])
-            facts[name] = copy_and_verify(
-                base_dir / render(binary.path, spec.values),
-                copy,
-                name=name,
-                requirement=binary.native,
-                runtime=binary.runtime or host_platform(),
-                digest=binary.digest,
-                sbom=base_dir / binary.sbom if binary.sbom else None,
-            )
+        facts = await install_in_thread(self._state)
+        for copy in {copy for spec in self._state.members for copy in copies_of(spec).values() if copy.is_file()}:
             copy.chmod(_EXECUTABLE_BY_ALL)  # the container may run as another user
         return facts
 
@@ -125,7 +106,7 @@ class ProjectDeployment:
             service: ServiceOverrides(
                 alias=spec.name,
                 argv=tuple(map(reveal, spec.argv)),
-                binary=spec.binary,
+                binaries={name: str(copy) for name, copy in copies_of(spec).items()},
                 env={name: reveal(text) for name, text in (spec.env | (spec.joining if joining else {})).items()},
                 publish=() if location.direct or location.remote else tuple(ports_of(spec).values()),
             )

@@ -81,7 +81,7 @@ class ComposeDriver(Driver):
         plan, image = request.plan, compose_settings_of(request.description).helper_image
         async with aclosing(DockerEngine(await detect_engine())) as engine:
             state = resolve_state(request, engine.variables)
-            if (await locate_engine(engine)).remote and any(spec.binary for spec in state.members):
+            if (await locate_engine(engine)).remote and any(spec.builds for spec in state.members):
                 raise EnvironmentProblem(
                     f"local binaries cannot be mounted into containers on the remote Docker host {engine.name}",
                     hint="copy the binary into the image, using `build` in the Compose service",

@@ -22,13 +22,14 @@ from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.expected_limits import OUTSIDE_LIMIT
 from meshkit_chaos.environments.http_tcp_command_checks import reconnect_unless_member, run_redacted_check
+from meshkit_chaos.environments.installed_binaries import require_unchanged_binaries
 from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
 from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
 from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher, was_signalled_to_stop
 from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle, timeout_for_check
 from meshkit_chaos.environments.kinds.compose.container_processes import ContainerProcessTable
 from meshkit_chaos.environments.kinds.compose.containers import ContainerMissing
-from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment, require_unchanged_binary
+from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
 from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
@@ -177,7 +178,7 @@ class ComposeEnvironment:
         if self._settings.project:
             raise EnvironmentProblem(f"project {self._settings.project} is managed outside this tool, so it cannot be deployed")
         save_state(self._folder, self.state)
-        if binaries := self._deployment.install_binaries():
+        if binaries := await self._deployment.install_binaries():
             self.state = structs.replace(self.state, binaries=binaries)
             save_state(self._folder, self.state)
         await self._deployment.isolate(self._survey)
@@ -291,7 +292,7 @@ class ComposeEnvironment:
 
         if self._keeps_outside_stops and spec.name in self._incidents.stopped_outside:
             raise EnvironmentProblem(f"{spec.name} was stopped from outside the run, so only `recover` starts it")
-        require_unchanged_binary(spec, self.state)
+        require_unchanged_binaries(spec, self.state.binaries)
         await self._starter.start(spec.name, create=create if joining else None)
 
     async def reattach_sidecars(self, member: str) -> bool:

@@ -20,12 +20,12 @@ from meshkit_chaos.environments.secret_resolution_and_redaction import with_abso
 from meshkit_chaos.environments.shared_template_variables import environment_values, joined_values, with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.scenario.binary_references import binaries_used_by, binary_name_of
 from meshkit_chaos.scenario.environment_file_model import (
     ClientDescription,
     EnvironmentDescription,
     MemberDescription,
     ProgramDescription,
-    binary_name_of,
 )
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.scenario.lint.valid_template_variables import address_templates
@@ -132,5 +132,6 @@ def _build_member_spec(program: ProgramDescription, description: EnvironmentDesc
         env={name: render(text, values) for name, text in program.env.items()},
         joining={name: render(text, values) for name, text in joining.items()},
         binary=binary_name_of(program.command),
+        builds=binaries_used_by(program),
         metrics=render(description.metrics.url, values) if description.metrics else "",
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from meshkit_chaos.environments.installed_binaries import build_digest, copies_of, main_binary
 from meshkit_chaos.environments.kinds.compose.address_retention import addresses_by_network
 from meshkit_chaos.environments.kinds.compose.containers import Container, find_detached_sidecars
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
@@ -24,13 +25,14 @@ def build_member_state(environment: EnvironmentState, spec: MemberSpec, containe
     """
     if container is None or not container.up:
         return MemberState(up=False, paused=False)
-    mounted = container.facts["Config"]["Entrypoint"] == [f"{BINARY_MOUNT_DIR}/{spec.binary}"]
-    binary = environment.binaries.get(spec.binary) if mounted else None
+    mounts = {mount["Destination"] for mount in container.facts["Mounts"] or ()}
+    is_mounted = all(f"{BINARY_MOUNT_DIR}/{name}" in mounts for name in copies_of(spec))
+    digest = build_digest(spec, environment.binaries) if is_mounted else ""
     return MemberState(
         up=True,
         paused=container.paused,
         identity=container.identity,
-        binary_digest=binary.digest if binary is not None else container.facts["Image"].removeprefix("sha256:"),
+        binary_digest=digest or container.facts["Image"].removeprefix("sha256:"),
         configuration_digest=container.configuration_digest(without=spec.joining),
     )
 
@@ -41,11 +43,11 @@ def describe_member(environment: EnvironmentState, spec: MemberSpec, container: 
     return MemberUp(
         name=spec.name,
         pid=0,
-        binary=spec.binary or (str(container.facts["Config"]["Image"]) if container else ""),
+        binary=next(iter(spec.builds), spec.binary) or (str(container.facts["Config"]["Image"]) if container else ""),
         binary_digest=state.binary_digest,
         configuration_digest=state.configuration_digest,
         metrics=spec.metrics,
-        executable=environment.binaries.get(spec.binary),
+        executable=main_binary(spec, environment.binaries),
         dependency=spec.dependency,
     )
 

@@ -32,12 +32,12 @@ BINARY_MOUNT_DIR: Final = "/meshkit-chaos"
 class ServiceOverrides:
     """The settings that the environment file adds to a member's Compose service.
 
-    ``binary`` names the environment's binary that the member runs, if any. ``alias`` is its name in the environment file.
+    ``binaries`` has the host path of each binary that the member uses. ``alias`` is its name in the environment file.
     """
 
     alias: str = ""
     argv: tuple[str, ...] = ()
-    binary: str = ""
+    binaries: Mapping[str, str] = field(default_factory=dict)
     env: Mapping[str, str] = field(default_factory=dict)
     publish: tuple[int, ...] = ()
 
@@ -179,17 +179,16 @@ def _build_member_service(service: ComposeModel, changes: ServiceOverrides) -> C
     service.pop("scale", None)
     (service.get("deploy") or {}).pop("replicas", None)
     service["environment"] = (service.get("environment") or {}) | {
-        name: _escape_dollars(text) for name, text in changes.env.items()
+        name: _to_container_text(text, changes) for name, text in changes.env.items()
     }
     if changes.argv:
-        program, *arguments = map(_escape_dollars, changes.argv)
-        mount_path = f"{BINARY_MOUNT_DIR}/{changes.binary}"
-        service["entrypoint"] = [mount_path if changes.binary else program]
+        program, *arguments = (_to_container_text(text, changes) for text in changes.argv)
+        service["entrypoint"] = [program]
         service["command"] = arguments or service.get("command")
-        if changes.binary:
-            service.setdefault("volumes", []).append(
-                {"type": "bind", "source": program, "target": mount_path, "read_only": True}
-            )
+    for name, copy_path in changes.binaries.items():
+        service.setdefault("volumes", []).append(
+            {"type": "bind", "source": _escape_dollars(copy_path), "target": f"{BINARY_MOUNT_DIR}/{name}", "read_only": True}
+        )
     if service.get("network_mode", "bridge") == "bridge":
         ports = service.setdefault("ports", [])
         published = {port["target"] for port in ports if port.get("protocol", "tcp") == "tcp"}
@@ -209,6 +208,13 @@ def _add_aliases(service: ComposeModel, names: set[str], original: ComposeModel)
         networks[key] = (existing or {}) | {"aliases": sorted(aliases)}
     every_name = names.union(*(network["aliases"] for network in networks.values()))
     service.setdefault("labels", {})[NAMES_LABEL] = " ".join(sorted(every_name))
+
+
+def _to_container_text(text: str, changes: ServiceOverrides) -> str:
+    """Return an argument or a variable's value for Compose, with the paths that binaries have in the container."""
+    for name, copy_path in changes.binaries.items():
+        text = text.replace(copy_path, f"{BINARY_MOUNT_DIR}/{name}")
+    return _escape_dollars(text)
 
 
 def _escape_dollars(text: str) -> str:

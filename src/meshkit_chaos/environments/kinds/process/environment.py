@@ -23,6 +23,7 @@ from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.process_table import ListedProcess, LocalProcessTable
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
+from meshkit_chaos.environments.installed_binaries import install_in_thread
 from meshkit_chaos.environments.kinds.process.certificates import issue_certificates, with_certificates
 from meshkit_chaos.environments.kinds.process.check_and_command_runner import MemberChecker
 from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder, reset_member_folder
@@ -44,7 +45,7 @@ from meshkit_chaos.environments.kinds.process.member_readiness_wait import (
 from meshkit_chaos.environments.kinds.process.pid_lookup_and_signals import MemberProcesses
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import account_to_switch_to
 from meshkit_chaos.environments.kinds.process.startup_order import StartSteps, start_in_order
-from meshkit_chaos.environments.kinds.process.verified_binaries import install_binary, verify_running_binaries
+from meshkit_chaos.environments.kinds.process.verified_binaries import verify_running_binaries
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
 from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, MarkedProcess, hash_new_binaries, log_name
@@ -204,7 +205,7 @@ class ProcessEnvironment:
         create_data_folder(Path(self.data_folder), self.marker)
         self._processes.shared_memory.record_existing()
         await asyncio.to_thread(issue_certificates, self._description, Path(self.data_folder), self._specs.values())
-        self._install_binaries()
+        await self._install_binaries()
         await self._start_network()
         steps = StartSteps(
             start=self._spawn,
@@ -214,7 +215,7 @@ class ProcessEnvironment:
         )
         await start_in_order(tuple(self._specs.values()), steps, within=self._ready_timeout)
         members = await self._verify_members_running()
-        verify_running_binaries(members)
+        verify_running_binaries(members, self.state)
         return members
 
     @property
@@ -240,11 +241,9 @@ class ProcessEnvironment:
                 raise EnvironmentProblem(message, hint=log_tail(spec, self.secrets.redactor))
         return members
 
-    def _install_binaries(self) -> None:
+    async def _install_binaries(self) -> None:
         """Copy and verify the binaries that members run, and save the verification results in the state."""
-        used = {spec.binary for spec in self._specs.values()} - {""}
-        if used and self._folder is not None:
-            facts = {name: install_binary(self.state, name) for name in sorted(used)}
+        if self._folder is not None and (facts := await install_in_thread(self.state)):
             self._set_state(structs.replace(self.state, binaries=facts))
             save_state(self._folder, self.state)
 
@@ -377,7 +376,14 @@ class ProcessEnvironment:
         names = (*self._long_running, *(() if self._network is None else (SWITCH,)))
         membership = {} if self._description.membership is None else await self._membership_client().membership()
         states = {
-            name: build_member_state(running.get(name), self._launches, link_layers.get(name, {}), membership.get(name, ""))
+            name: build_member_state(
+                self._specs.get(name),
+                running.get(name),
+                self._launches,
+                self.state.binaries,
+                link_layers.get(name, {}),
+                membership.get(name, ""),
+            )
             for name in names
         }
         readings = await asyncio.gather(
@@ -398,7 +404,7 @@ class ProcessEnvironment:
                 self._processes.require_inspectable([name] if name not in running else ())
             except EnvironmentProblem as error:
                 return error
-            return build_member_state(running.get(name), self._launches, {})
+            return build_member_state(self._specs[name], running.get(name), self._launches, self.state.binaries, {})
 
         return {name: observe_member(name) for name in (*self._long_running, *(() if self._network is None else (SWITCH,)))}
 

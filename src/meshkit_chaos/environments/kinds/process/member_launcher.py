@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
 from meshkit_chaos.environments import process_lookup_by_marker
+from meshkit_chaos.environments.installed_binaries import copies_of, main_binary
 from meshkit_chaos.environments.kinds.process.data_directory import make_member_folder, open_log
 from meshkit_chaos.environments.kinds.process.launch_argument_store import LaunchRecords
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import access_hint, account_to_switch_to
-from meshkit_chaos.environments.kinds.process.verified_binaries import open_program
+from meshkit_chaos.environments.kinds.process.verified_binaries import open_program, running_digest
 from meshkit_chaos.environments.output_tail import output_tail
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
 from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor, Secrets
@@ -51,8 +51,9 @@ def spawn(
         with open_log(Path(spec.log), owner=owner) as log, open_program(spec, binaries) as program:
             argv = [secrets.reveal(text) for text in spec.argv]
             if account is not None:
-                for descriptor in program.descriptors:  # our copy, in a private directory
-                    os.fchmod(descriptor, 0o555)
+                for copy in copies_of(spec).values():
+                    copy.parent.chmod(0o711)
+                    copy.chmod(copy.stat().st_mode | 0o555)
             launcher = prefix.argv_for_user(account.ids) if account is not None else prefix.words
             switched = account if not prefix.words else None
             return subprocess.Popen(
@@ -77,14 +78,16 @@ def spawn(
 
 
 def build_member_state(
+    spec: MemberSpec | None,
     running: tuple[MarkedProcess, ...] | None,
     launches: LaunchRecords,
+    binaries: Mapping[str, BinaryFacts],
     layers: Mapping[str, PacketCounts],
     membership: Membership = "",
 ) -> MemberState:
     """Build a member's observed state from its running processes.
 
-    ``layers`` are the network faults active on its outgoing links, which a dead member has too.
+    ``layers`` are the network faults active on its outgoing links, which a dead member has too. The switch has no ``spec``.
     """
     names, counts = tuple(sorted(layers)), dict(layers)
     if not running:
@@ -94,7 +97,7 @@ def build_member_state(
         up=True,
         paused=main.stopped,
         identity=main.identity,
-        binary_digest=process_lookup_by_marker.binary_digest(main.pid),
+        binary_digest=running_digest(spec, main.pid, binaries) if spec else process_lookup_by_marker.binary_digest(main.pid),
         configuration_digest=launches.configuration_digest(main),
         layers=names,
         counts=counts,
@@ -109,11 +112,11 @@ def build_member_up(
     return MemberUp(
         name=spec.name,
         pid=running[0].pid if running else 0,
-        binary=Path(spec.argv[0]).name,
-        binary_digest=process_lookup_by_marker.binary_digest(running[0].pid) if running else "",
+        binary=next(iter(spec.builds), Path(spec.argv[0]).name),
+        binary_digest=running_digest(spec, running[0].pid, binaries) if running else "",
         configuration_digest=launches.configuration_digest(running[0]) if running else "",
         metrics=spec.metrics,
-        executable=binaries.get(spec.binary),
+        executable=main_binary(spec, binaries),
         dependency=spec.dependency,
     )
 

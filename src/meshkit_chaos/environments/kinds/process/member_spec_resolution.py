@@ -37,13 +37,13 @@ from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.native_binaries.verified_copy import binary_copy_path
 from meshkit_chaos.network.isolated_subnet_addresses import assign_addresses
+from meshkit_chaos.scenario.binary_references import binaries_used_by, binary_name_of
 from meshkit_chaos.scenario.environment_file_model import (
     ClientDescription,
     DependencyDescription,
     EnvironmentDescription,
     MemberDescription,
     ProgramDescription,
-    binary_name_of,
 )
 from meshkit_chaos.scenario.lint.valid_template_variables import address_templates
 from meshkit_chaos.scenario.tls_certificate_settings import certificate_templates
@@ -199,6 +199,7 @@ def _build_spec(
         values=values,
         metrics=render(common if isinstance(member, MemberDescription) else member.metrics, values),
         binary=binary,
+        builds=binaries_used_by(member),
         client=isinstance(member, ClientDescription),
         once=isinstance(member, ClientDescription) and member.once,
         files={path: render(text, values) for path, text in files.items()},

@@ -98,7 +98,7 @@ def _build_client(text: ClientServiceText) -> ClientDescription:
 
 def _lint_description(text: ComposeText, description: EnvironmentDescription, at: Location) -> None:
     """Report problems that are specific to a Compose environment."""
-    known, binaries = template_names_of(description), frozenset(description.binaries)
+    known, binaries = template_names_of(description), description.binaries
     text = _expand_members(text, first_only=True)  # one member for each entry, so that problems point at their entries
     entries = structs.replace(description, members=build_members(text))
     lint_members(text, entries, at)
@@ -143,7 +143,7 @@ def _lint_setup_client(client: ClientServiceText, description: EnvironmentDescri
         if getattr(client, key) is not None and not fits:
             at.child(key).report("MC122", f"the key {key!r} is not supported for this client", hint=hint, of_key=True)
     known = replace(template_names_of(description), ports=frozenset(client.ports or ()))
-    lint_command(client.command or (), at=at.child("command"), known=known, binaries=frozenset())
+    lint_command(client.command or (), at=at.child("command"), known=known, binaries={})
     for name, value in (client.env or {}).items():
         lint_template(value, at=at.child("env", name), known=known)
 

@@ -162,7 +162,7 @@ class ComposeText(EnvironmentText):
         "`command` is kept. May contain templates."
     )
     binaries: dict[Identifier, BinaryText] | None = optional_key(
-        "Executables to mount into the members and run there. Use `${binary.NAME}` as the first argument of `command`.",
+        "Files and directories under test, to mount into the members. Use `${binary.NAME}` in `command` or `env`.",
         examples=[{"meshkit": {"path": "out/meshkit"}}],
     )
     dependencies: Annotated[list[OtherServiceText], Field(max_length=_MAX_SERVICES)] | None = optional_key(

@@ -47,10 +47,10 @@ def lint_dependencies(text: ProcessText, description: EnvironmentDescription, at
 def _lint_dependency(dependency: DependencyText, description: EnvironmentDescription, at: Location) -> None:
     """Lint one dependency's command, environment variables, files, metrics URL and readiness check."""
     known = replace(template_names_of(description), ports=frozenset(dependency.ports or ()), member=MEMBER_TEMPLATES)
-    lint_command(dependency.command or (), at=at.child("command"), known=known, binaries=frozenset(description.binaries))
+    lint_command(dependency.command or (), at=at.child("command"), known=known, binaries=description.binaries)
     for name, value in (dependency.env or {}).items():
-        lint_template(value, at=at.child("env", name), known=known)
-    lint_files(dependency.files, at=at, known=known)
+        lint_template(value, at=at.child("env", name), known=known.with_binaries(description.binaries))
+    lint_files(dependency.files, at=at, known=known.with_binaries(description.binaries))
     if dependency.metrics is not None:
         lint_template(dependency.metrics, at=at.child("metrics"), known=replace(known, secrets=frozenset()))
         lint_url(dependency.metrics, at=at.child("metrics"))

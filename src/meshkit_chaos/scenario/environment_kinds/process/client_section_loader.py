@@ -51,9 +51,9 @@ def lint_clients(text: ProcessText, description: EnvironmentDescription, at: Loc
 def _lint_client(client: ClientText, description: EnvironmentDescription, at: Location) -> None:
     """Lint one client's command, environment variables, metrics URL and readiness check."""
     known = replace(template_names_of(description), ports=frozenset(client.ports or ()), member=MEMBER_TEMPLATES)
-    lint_command(client.command, at=at.child("command"), known=known, binaries=frozenset(description.binaries))
+    lint_command(client.command, at=at.child("command"), known=known, binaries=description.binaries)
     for name, value in (client.env or {}).items():
-        lint_template(value, at=at.child("env", name), known=known)
+        lint_template(value, at=at.child("env", name), known=known.with_binaries(description.binaries))
     if client.once and client.metrics is not None:
         at.child("metrics").report(
             "MC122", "a client with `once` exits, so it has no metrics to scrape", hint="remove `metrics` or `once`"

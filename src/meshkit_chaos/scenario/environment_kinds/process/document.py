@@ -102,13 +102,13 @@ def lint_programs(text: ProcessText, description: EnvironmentDescription, at: Lo
     lint_members(text, description, at)
     lint_member_keys(text, description, at, unsupported=("host",))
     lint_ports(text, description, at, numbered=False)
-    known, binaries = template_names_of(description), frozenset(description.binaries)
+    known, binaries = template_names_of(description), description.binaries
     lint_command(text.command or (), at=at.child("command"), known=known, binaries=binaries)
-    lint_files(text.files, at=at, known=known)
+    lint_files(text.files, at=at, known=known.with_binaries(binaries))
     for place, member, built in members_with_overrides(text, description, at):
         member_known = replace(known, ports=frozenset(built.ports))
         lint_command(member.command or (), at=place.child("command"), known=member_known, binaries=binaries)
-        lint_files(member.files, at=place, known=member_known)
+        lint_files(member.files, at=place, known=member_known.with_binaries(binaries))
     for number, log in enumerate(description.logs):
         if UNSAFE_PATH.search(log):
             hint = "use a path inside the member's directory, such as data/extra.log"

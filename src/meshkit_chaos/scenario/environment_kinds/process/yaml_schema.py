@@ -105,7 +105,7 @@ class ProcessText(EnvironmentText):
         examples=[{"http": {"method": "POST", "url": "http://${member.host}:${member.port.control}/drain"}}],
     )
     binaries: dict[Identifier, BinaryText] | None = optional_key(
-        "The executables under test. Use `${binary.NAME}` as the first argument of a command.",
+        "The files and directories under test. Use `${binary.NAME}` in `command`, `env` or `files`.",
         examples=[{"meshkit": {"path": "out/meshkit"}}],
     )
     clients: Annotated[list[ClientText], Field(max_length=MAX_CLIENTS)] | None = optional_key(

@@ -18,7 +18,8 @@ from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.native_binaries import elf, toolchain_signatures
 from meshkit_chaos.native_binaries.binary_requirement_verification import FileSource, NotReadable, open_regular_file
 from meshkit_chaos.native_binaries.bounds_checked_reader import Malformed
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, binary_name_of
+from meshkit_chaos.scenario.binary_references import binary_name_of
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 _MAX_INTERPRETER_DEPTH: Final = 4
 _MAX_SHEBANG_BYTES: Final = 256
@@ -75,7 +76,7 @@ def _resolve_program(command: tuple[str, ...], description: EnvironmentDescripti
     folder = Path(description.path).parent
     try:
         if binary := binary_name_of(command):
-            return folder / render(description.binaries[binary].path, values)
+            return folder / render(description.binaries[binary].path, values) / render(command[0].partition("/")[2], values)
         return Path(find_binary(render(command[0], values)))
     except (ChaosError, IndexError):
         return None

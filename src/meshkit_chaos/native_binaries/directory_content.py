@@ -1,0 +1,138 @@
+"""Lists, hashes and copies the content of a build that is a directory.
+
+The digest covers each file's path, content and executable bit, and each link's target. As in git, it ignores times, owners and
+empty directories, so every checkout of a commit has the same digest. A copy has the digest of its original.
+"""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import os
+import shutil
+import stat
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Literal
+
+from meshkit_chaos.git import git_output
+
+MAX_ENTRIES: Final = 200_000
+MAX_BYTES: Final = 4 * 1024**3
+_SKIPPED_NAMES: Final = (".git", "__pycache__", ".mypy_cache", ".pytest_cache", ".ruff_cache")
+_OUTPUT_NAMES: Final = tuple(
+    f"chaos-{name}" for name in ("binaries", "bisect", "calibration", "compare", "dashboard", "gate", "history", "results")
+)
+_OUTPUT_MARKERS: Final = ("invocation.jsonl", "native-build.json", "builds/sha256", ".meshkit-chaos-marker")
+"""The entries by which this tool's own output is recognised, whatever the user named its directory."""
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """An entry of a build. ``name`` is its path in the build, and ``source`` a file's real path or a link's target."""
+
+    name: str
+    kind: Literal["directory", "file", "executable", "link"]
+    source: str
+    size: int = 0
+
+
+def find_ignored_paths(root: Path) -> list[Path]:
+    """Return the paths that git ignores in a source directory. A directory without tracked files has none."""
+    if not git_output(root, "ls-files"):
+        return []
+    names = git_output(root, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory").split("\0")
+    return [root / name for name in names if name and not _is_skipped(root / name)]
+
+
+def list_content(root: Path, *, without: Collection[Path] = ()) -> list[Entry]:
+    """Return the entries of a directory build, parents first. Raises OSError, also if the build is empty or too large."""
+    root = root.resolve()
+    repository = next((one for one in (root, *root.parents) if (one / ".git").exists()), root)
+    walker = _Walker(repository, frozenset(path.parent.resolve() / path.name for path in without))
+    entries, size = [], 0
+    for entry in walker.walk(root, Path(), {root: Path()}):
+        entries.append(entry)
+        size += entry.size
+        if len(entries) > MAX_ENTRIES or size > MAX_BYTES:
+            raise OSError(errno.EFBIG, f"a build can have at most {MAX_ENTRIES:,} files and {MAX_BYTES >> 30} GiB", str(root))
+    if all(entry.kind == "directory" for entry in entries):
+        raise OSError(errno.ENOENT, "the directory has no files", str(root))
+    return entries
+
+
+def _is_skipped(path: Path) -> bool:
+    if path.name in _SKIPPED_NAMES:
+        return True
+    return path.is_dir() and (path.name in _OUTPUT_NAMES or any((path / marker).exists() for marker in _OUTPUT_MARKERS))
+
+
+@dataclass(frozen=True, slots=True)
+class _Walker:
+    repository: Path
+    without: frozenset[Path]
+
+    def walk(self, directory: Path, prefix: Path, roots: Mapping[Path, Path]) -> Iterator[Entry]:
+        """Yield the entries below a directory. ``roots`` maps the real directories that the build includes to their names."""
+        for path in sorted(directory.iterdir()):
+            if path not in self.without and not _is_skipped(path):
+                yield from self._visit(path, prefix / path.name, roots)
+
+    def _visit(self, path: Path, name: Path, roots: Mapping[Path, Path]) -> Iterator[Entry]:
+        status = path.lstat()
+        if stat.S_ISLNK(status.st_mode):
+            yield from self._visit_link(path, name, roots)
+        elif stat.S_ISDIR(status.st_mode):
+            yield Entry(str(name), "directory", str(path))
+            yield from self.walk(path, name, roots)
+        elif stat.S_ISREG(status.st_mode):
+            yield Entry(str(name), "executable" if status.st_mode & stat.S_IXUSR else "file", str(path), status.st_size)
+
+    def _visit_link(self, path: Path, name: Path, roots: Mapping[Path, Path]) -> Iterator[Entry]:
+        """Keep a link that works from a copy, and replace a link to another part of the project with its content."""
+        text = path.readlink()
+        if not path.exists():
+            yield Entry(str(name), "link", str(text))
+            return
+        target = Path(os.path.normpath((path.parent / text).parent.resolve() / (path.parent / text).name))
+        if root := next((root for root in roots if target.is_relative_to(root)), None):
+            yield Entry(str(name), "link", os.path.relpath(roots[root] / target.relative_to(root), name.parent))
+        elif text.is_absolute() and not target.is_relative_to(self.repository):  # such as a virtual environment's Python
+            yield Entry(str(name), "link", str(text))
+        else:
+            yield from self._visit(target, name, {**roots, target: name})
+
+
+def hash_content(entries: Collection[Entry]) -> str:
+    """Return the SHA-256 of a directory build. Raises OSError."""
+    digest = hashlib.sha256()
+    for entry in entries:
+        if entry.kind != "directory":
+            content = entry.source if entry.kind == "link" else _hash_file(Path(entry.source))
+            digest.update(os.fsencode(f"{entry.kind}\0{entry.name}\0{content}\0"))
+    return digest.hexdigest()
+
+
+def _hash_file(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def copy_content(entries: Collection[Entry], copy: Path) -> None:
+    """Copy a directory build to a new directory, as read-only files that every user can read. Raises OSError."""
+    for entry in (Entry(".", "directory", ""), *entries):
+        path = copy / entry.name
+        if entry.kind == "link":
+            path.symlink_to(entry.source)
+        elif entry.kind == "directory":
+            path.mkdir()
+            path.chmod(0o755)
+        else:
+            shutil.copyfile(entry.source, path)
+            path.chmod(0o555 if entry.kind == "executable" else 0o444)
+
+
+def list_build(root: Path, *, is_source: bool, without: Collection[Path] = ()) -> list[Entry]:
+    """Return the entries of a directory build. If no command builds it (``is_source``), git-ignored files are left out."""
+    return list_content(root, without=[*without, *(find_ignored_paths(root) if is_source else ())])

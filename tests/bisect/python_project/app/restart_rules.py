@@ -1,0 +1,3 @@
+"""The module in which tests plant a regression."""
+
+RECOVERS = True
