@@ -9,7 +9,8 @@
     │  ├─ EnvironmentBusy   operator: another run holds the environment                      exit 2
     │  └─ PluginError       operator: an installed plug-in cannot be loaded                  exit 2
     ├─ EnvironmentProblem   target:   a member or its driver misbehaved; the run rolls back  exit 2
-    │  └─ ExitedAtStartUp   target:   a member exited before it was ready                    exit 2
+    │  └─ FailedStart       target:   a member was started, but did not become ready         exit 2
+    │     └─ ExitedAtStartUp  target: a member exited before it was ready                    exit 2
     ├─ EnvironmentDirty     operator: something is still broken; `recover` must run first    exit 3
     ├─ JournalDamaged       operator: a run's record is missing or unreadable                exit 2
     ├─ JournalUnwritable    operator: a record cannot be written (disk full, read-only)      exit 2
@@ -118,7 +119,15 @@ class EnvironmentProblem(ChaosError):
     who = "target"
 
 
-class ExitedAtStartUp(EnvironmentProblem):
+class FailedStart(EnvironmentProblem):
+    """A member's program ran, but did not become ready. The hint quotes its output. After a fault, this fails the run."""
+
+    def __init__(self, message: str, *, hint: str = "", member: str = "") -> None:
+        super().__init__(message, hint=hint)
+        self.member = member
+
+
+class ExitedAtStartUp(FailedStart):
     """A member was started, but exited before it was ready."""
 
 

@@ -2,16 +2,24 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 _LINES: Final = 10
 _LINE_LENGTH: Final = 300
+_SEARCHED_BYTES: Final = 32_000
+_CRASH: Final = re.compile(r'^(panic: |fatal error: |Unhandled exception|Exception in thread )|"level":"(fatal|panic)"')
+"""The line in which Go, .NET or Java reports the cause of a crash."""
 
 
 def output_tail(output: bytes) -> str:
     """Format the last lines of a program's output for an error message.
 
-    Several lines are kept, because the cause of a failure is often followed by a usage text or a stack trace.
+    Several lines are kept, because the cause of a failure is often followed by a usage text or a stack trace. A recognised
+    crash message is quoted however long its stack trace is.
     """
-    lines = [line.strip() for line in output[-_LINES * 1000 :].decode(errors="replace").splitlines() if line.strip()]
+    lines = [line.strip() for line in output[-_SEARCHED_BYTES:].decode(errors="replace").splitlines() if line.strip()]
+    if crashes := [number for number, line in enumerate(lines) if _CRASH.search(line)]:
+        cause, *rest = lines[crashes[-1] :]
+        lines = [cause, *rest] if len(rest) < _LINES else [cause, "…", rest[-1]]
     return f"last output: {' / '.join(line[:_LINE_LENGTH] for line in lines[-_LINES:])}" if lines else "it printed nothing"

@@ -200,6 +200,15 @@ class LaunchesProcesses(Protocol):
 
 
 @runtime_checkable
+class ReadsOutput(Protocol):
+    """An environment that can quote a member's log."""
+
+    async def last_output(self, member: str) -> str:
+        """Return the redacted end of a member's log for a message, or an empty string if it cannot be read."""
+        ...
+
+
+@runtime_checkable
 class PreparesFaults(Protocol):
     """An environment with slow preparations, which would make the time of a fault less precise if they were part of it."""
 

@@ -137,7 +137,10 @@ def judge_deaths(record: Record) -> Iterator[Finding]:
     planned fault occurred. It is not a failure either: the objectives determine whether the service suffered.
     """
     outside = {one.where.partition(" ")[2] for _, one in record.of(ev.ProblemNoted) if one.outside_at is not UNSET}
+    failed_starts = {event.member for _, event in record.of(ev.StartFailed)}
     for entry, event in record.of(ev.MemberDied):
+        if event.member in failed_starts:
+            continue
         deployed = event.detail.startswith(ev.REDEPLOYED)
         what = "exited after a change from outside" if event.member in outside else "exited by itself, without an active fault"
         what = "was redeployed during the run" if deployed else what

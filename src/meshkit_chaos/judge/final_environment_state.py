@@ -70,6 +70,8 @@ def _dirty_hint(record: Record) -> str:
 def _find_dirty_reasons(record: Record) -> Iterator[tuple[str, tuple[int, ...]]]:
     """Yield each reason why the environment is dirty, with the journal entries that show it."""
     torn_down = complete_teardown_evidence(record)
+    if torn_down and record.first(ev.StartFailed) is not None:
+        return  # the system failed, not the rollback, and the verdict reports that
     verified = record.last(ev.EnvironmentVerified)
     if verified is not None and not verified[1].clean:
         detail = format_list(verified[1].differences) or "its members differ from their original state"

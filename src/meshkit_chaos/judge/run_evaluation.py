@@ -14,6 +14,7 @@ from msgspec import structs
 
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.judge.abort_and_crash_findings import judge_deaths, judge_outcome, judge_problems, judge_steps, outcome_of
+from meshkit_chaos.judge.failed_starts import judge_failed_starts
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID, is_fault_free, judge_control_run, judge_fault_free_run
 from meshkit_chaos.judge.final_environment_state import determine_environment_state, judge_environment
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID, excuse_shortages, judge_machine_resources
@@ -183,6 +184,7 @@ def _judge_execution(record: Record) -> Iterator[Finding]:
     """Yield the findings on the run's outcome, missing steps, member deaths, tool problems and environment state."""
     yield from _run_guarded("completed", "outcome", lambda: [judge_outcome(record)])
     yield from _run_guarded("steps-done", "outcome", partial(judge_steps, record))
+    yield from _run_guarded("start-failed", "outcome", partial(judge_failed_starts, record))
     yield from _run_guarded("member-died", "outcome", partial(judge_deaths, record))
     yield from _run_guarded("problem", "outcome", partial(judge_problems, record))
     yield from _run_guarded("environment", "environment", lambda: [judge_environment(record)])

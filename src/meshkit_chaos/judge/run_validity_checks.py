@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from msgspec import structs
+
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.faults.member_impairment_types import NOT_MEASURED
 from meshkit_chaos.indicators import IndicatorPoint
@@ -228,13 +230,26 @@ def judge_fault_effects(record: Record) -> Iterator[Finding]:
     if not planned:
         yield assumption_finding("fault-bit", "inconclusive", "the plan has no fault, so nothing was injected")
     for node in planned:
-        yield _judge_fault_effect(record, node, windows.get(node.id))
+        finding = _judge_fault_effect(record, node, windows.get(node.id))
+        # An invalid run would hide the failed start.
+        spoiled = finding.verdict == "invalid" and _is_spoiled_by_failed_start(record, node)
+        yield structs.replace(finding, verdict="inconclusive") if spoiled else finding
+
+
+def _is_spoiled_by_failed_start(record: Record, node: InjectNode) -> bool:
+    """Return whether a member could not start before or during this injection."""
+    first = record.first(ev.StartFailed)
+    later = (entry.event for entry in record.entries[first[0].seq :]) if first is not None else ()
+    return any(isinstance(event, ev.FaultFailed | ev.RevertIntended) and event.node == node.id for event in later)
 
 
 def _judge_fault_effect(record: Record, node: InjectNode, window: FaultWindow | None) -> Finding:
     """Judge whether the fault of one inject node was injected, took effect on all targets, and lasted."""
     name = f"fault-bit-{node.id}"
     failed = [(entry.seq, event.reason) for entry, event in record.of(ev.FaultFailed) if event.node == node.id]
+    if failed and any(event.node == node.id and entry.seq < failed[0][0] for entry, event in record.of(ev.StartFailed)):
+        sentence = f"{node.step.fault} ({node.id}) was not completed, because a member could not start"
+        return assumption_finding(name, "inconclusive", sentence, (failed[0][0],))
     if failed and window is not None and window.restarts and window.started_unready is not None:
         # An invalid run would hide the failure of a `recover` objective.
         sentence = f"{node.step.fault} ({node.id}) started a new process, which did not become ready: {failed[0][1]}"

@@ -17,6 +17,7 @@ from xml.etree import ElementTree as ET
 
 from msgspec import Struct
 
+from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.judge.verdict_and_finding_types import (
     Finding,
     InvocationVerdict,
@@ -218,7 +219,7 @@ def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_
     grouped: dict[str, list[tuple[Verdict, Finding]]] = {}
     for run in runs:
         for finding in run.findings:
-            unrecovered = finding.verdict == "fail" and finding.id.startswith("verify-")
+            unrecovered = finding.verdict == "fail" and finding.id.startswith(("verify-", FAILED_START_PREFIX))
             if not finding.informational and (finding.about in ("objective", "assumption") or unrecovered):
                 grouped.setdefault(_case_name(finding), []).append((run, finding))
     cases = [_finding_case(name, repetition=repetition, findings=found) for name, found in grouped.items()]

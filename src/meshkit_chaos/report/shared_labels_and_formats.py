@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from meshkit_chaos.judge.exit_code import exit_code
+from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
 from meshkit_chaos.judge.final_environment_state import TORN_DOWN_HINT
@@ -134,6 +135,8 @@ def counting_findings(verdict: Verdict) -> tuple[Finding, ...]:
 def _deciding_findings(verdict: Verdict) -> list[Finding]:
     """Return the findings (results of objectives and checks) that determined a run's verdict, most informative first."""
     found = [finding for finding in counting_findings(verdict) if finding.verdict == verdict.verdict]
+    if causes := [finding for finding in found if finding.id.startswith(FAILED_START_PREFIX)]:
+        return causes + [finding for finding in found if finding not in causes]
     if verdict.verdict == "inconclusive" and verdict.outcome in ("aborted", "crashed"):
         return sorted(found, key=lambda finding: finding.about != "outcome")
     return sorted(found, key=lambda finding: -limit_usage(finding)) if verdict.verdict == "fail" else found

@@ -22,8 +22,8 @@ from meshkit_chaos.environments.protocol import (
     ShapesTogether,
     StartsWithoutWaiting,
 )
-from meshkit_chaos.errors import ChaosError, EnvironmentProblem, ExitedAtStartUp
-from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, MemberState, ProcessHit, Shape, Start, lever_name
+from meshkit_chaos.errors import ChaosError, EnvironmentProblem, ExitedAtStartUp, FailedStart
+from meshkit_chaos.faults import CATALOGUE, Aim, Join, LeverCall, MemberState, ProcessHit, Shape, Start, lever_name
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_call
@@ -43,6 +43,7 @@ from meshkit_chaos.plan import (
 from meshkit_chaos.plan.member_placement import Placement, describe_existing_placements, find_colocated, matches_placement
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.active_injections import ActiveInjections
+from meshkit_chaos.run.failed_start_detection import FailedStarts
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
     describe_not_running,
@@ -101,6 +102,7 @@ class FaultExecutor:
         """The evicted members that are ready on another node, and that no fault can have taken down since."""
         self.stalls = StallDetector(clock)
         self._active = ActiveInjections(environment)
+        self.failed_starts = FailedStarts(environment)
 
     @property
     def targeted_members(self) -> frozenset[str]:
@@ -144,6 +146,9 @@ class FaultExecutor:
                 ) as running:
                     await self._pull_levers(calls, limit, lasting=_hold_duration(node.step, node.deadline))
         except (ChaosError, TimeoutError) as error:
+            if isinstance(error, FailedStart):  # a batch of actions does not pass through _pull_lever
+                self.failed_starts.note_error(error)
+            self._record_failed_starts(node.id)
             self._emit(ev.FaultFailed(node=node.id, reason=_describe_error(error, limit), running=running.since_after(began)))
             return
         self._emit(ev.FaultInjected(node=node.id, running=running.since, starting=running.not_before))
@@ -170,6 +175,10 @@ class FaultExecutor:
             await asyncio.sleep(_EFFECT_POLL_INTERVAL_S)
         self._record_effect(injection_id, missing, proof.fault.effect_doc)
         if failed := _format_member_problems(missing):
+            for member, state in (await self._try_observe()).items() if proof.fault.by_identity else ():
+                if member in proof.members and not state.up:
+                    self.failed_starts.watch(injection_id, (member,), now=self._clock.monotonic_ns())
+                    await self.explain_exit(member)
             self._notify(do.InjectionResult(node, f"the fault {proof.fault.kind} did not take effect ({failed})"))
             return
         self._unconfirmed.discard(injection_id)
@@ -240,7 +249,25 @@ class FaultExecutor:
 
     async def _pull_lever(self, call: LeverCall, *, until: int) -> None:
         """Run one action (lever call) on a member. It must finish by the monotonic time ``until``."""
-        await self._active.pull(call, within_s=(until - self._clock.monotonic_ns()) / 1e9)
+        try:
+            await self._active.pull(call, within_s=(until - self._clock.monotonic_ns()) / 1e9)
+        except FailedStart as error:
+            self.failed_starts.note_error(error)
+            raise
+        if isinstance(call, Start | Join):
+            self.failed_starts.note_success(call.member)
+
+    def _record_failed_starts(self, node: str) -> None:
+        """Record the targets whose failed start made an injection or its revert fail."""
+        members = self._injections[node].intent.members if node in self._injections else ()
+        for event in self.failed_starts.take(node, members, self._active.proofs.values()):
+            self._emit(event)
+
+    async def explain_exit(self, member: str) -> None:
+        """Record a failed start if a member that was found dead had only just been restarted."""
+        now, active = self._clock.monotonic_ns(), tuple(self._active.proofs.values())
+        if member not in self.may_exit and (event := await self.failed_starts.explain_exit(member, active, now=now)):
+            self._emit(event)
 
     def _find_already_down(self, states: dict[str, MemberState], command: do.Inject) -> frozenset[str]:
         """Return the members that are down or paused although no fault of this run is active on them."""
@@ -395,6 +422,7 @@ class FaultExecutor:
         )
         injection = self._injections[node.id] = _Injection(proof=proof, intent=intent, before=before)
         self._unconfirmed.add(node.id)
+        self.failed_starts.stop_watching()
         self.moved_members.difference_update(members if fault.excuses else ())
         self._active.only_reverts_remain = all(
             one.id in self._injections for one in self._plan.nodes if isinstance(one, InjectNode)
@@ -539,10 +567,13 @@ class FaultExecutor:
                     await asyncio.sleep(_RETRY_INTERVAL_S)
                 time_left = self.stalls.total - stalled if problem else 0
         if problem:
+            self._record_failed_starts(node)
             self._emit(
                 ev.RevertFailed(node=node, reason=problem, running=first_start.since if first_start else None), sync=True
             )
             return
+        if was_down or any(isinstance(call, Start) for call in injection.intent.calls):
+            self.failed_starts.watch(node, members, now=self._clock.monotonic_ns())
         for name in sorted(crashed - self.may_exit):
             self._emit(ev.MemberDied(member=name, detail="it exited after its start, so the revert was retried"))
         await self._record_replaced_members(identities, one_process="hit-process" in injection.proof.fault.pulls)

@@ -376,7 +376,8 @@ class Engine:
             await self._await_samples()
         await self._executor.undo_late_effects(self._before)
         await self._start_exited_members()
-        until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
+        futile = self._state.deploys and self._state.left and self._executor.failed_starts.down  # the revert has waited already
+        until = self._clock.monotonic_ns() + (0 if futile else self._plan.scenario.rollback.within.ns)
         if not self._state.abort and self._collector.started:
             live = self._collector.live_indicators
             watched = stay_outage_waits(self._plan) | revert_outage_waits(self._plan, live.last_good(), live.revert_times())
@@ -543,6 +544,9 @@ class Engine:
         if states:
             self._executor.add_observation(revision, states)
         self._record_deaths(states, under_fault | self._expected_unavailable())
+        for member in sorted(self._deaths.dead - under_fault):
+            if member in states and not states[member].up:
+                await self._executor.explain_exit(member)
         await self._executor.record_moved_members(revision, states)
 
     def _record_deaths(self, states: dict[str, MemberState], under_fault: frozenset[str]) -> bool:

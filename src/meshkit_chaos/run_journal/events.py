@@ -222,6 +222,18 @@ class MembersStarted(Event, frozen=True, kw_only=True, tag="members.started"):
     running: int
 
 
+class StartFailed(Event, frozen=True, kw_only=True, tag="start.failed"):
+    """An injection or its revert started a member, which ``exited`` or did not become ready. ``reason`` quotes the member's
+    output. ``during`` lists other active faults that may be the cause.
+    """
+
+    node: str
+    member: str
+    reason: str
+    exited: bool
+    during: tuple[str, ...] = ()
+
+
 class RevertDone(Event, frozen=True, kw_only=True, tag="revert.done"):
     """A fault was reverted. If the revert restarted members, the new processes started between the timestamps ``starting`` and
     ``running``, and may not be ready yet. Both timestamps are null if no start was observed.
@@ -478,6 +490,7 @@ AnyEvent = (
     | EffectObserved
     | RevertIntended
     | MembersStarted
+    | StartFailed
     | RevertDone
     | RevertFailed
     | HoldDone

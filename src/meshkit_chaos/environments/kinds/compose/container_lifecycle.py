@@ -19,7 +19,7 @@ from meshkit_chaos.environments.kinds.compose.logs import fetch_engine_time, fet
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.member_draining import RunCheck
 from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
-from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp
+from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp, FailedStart
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
 _POLL_INTERVAL_S: Final = 0.05
@@ -183,8 +183,14 @@ class ContainerLifecycle:
             if may_exit and status == 0:
                 return
             message = f"{name} exited with code {status} before it was ready"
-            raise ExitedAtStartUp(message, hint=await fetch_log_tail(self._engine, container, self._redactor))
-        raise EnvironmentProblem(message, hint=await fetch_log_tail(self._engine, container, self._redactor))
+            raise ExitedAtStartUp(message, hint=await fetch_log_tail(self._engine, container, self._redactor), member=name)
+        raise FailedStart(message, hint=await fetch_log_tail(self._engine, container, self._redactor), member=name)
+
+    async def last_output(self, name: str) -> str:
+        """Return the end of a container's log, or an empty string if it cannot be read."""
+        with contextlib.suppress(EnvironmentProblem):
+            return await fetch_log_tail(self._engine, await self._containers.require(name), self._redactor)
+        return ""
 
     async def _check_readiness(self, name: str, container: Container, check: Check | None) -> CheckResult:
         if not container.up:

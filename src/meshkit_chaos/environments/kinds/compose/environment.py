@@ -399,6 +399,9 @@ class ComposeEnvironment:
             return dict.fromkeys(self._specs, error)
         return {name: build_member_state(self.state, spec, found.get(name)) for name, spec in self._specs.items()}
 
+    async def last_output(self, member: str) -> str:
+        return await self._lifecycle.last_output(member)
+
     async def list_processes(self, member: str) -> list[ListedProcess]:
         self._has_process_helpers = True
         return await self._processes[member].running()

@@ -41,7 +41,7 @@ async def fetch_log_tail(engine: DockerEngine, container: Container, redactor: R
     """Return the redacted end of a container's log for an error hint, or "" if it cannot be read."""
     try:
         async with asyncio.timeout(_TIMEOUT_S):
-            return output_tail(redactor.data(await _fetch_output(engine, container, 20)))
+            return output_tail(redactor.data(await _fetch_output(engine, container, 200)))
     except (EnvironmentProblem, TimeoutError):
         return ""
 

@@ -25,6 +25,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import require_memory_for_helpers
+from meshkit_chaos.environments.kinds.kubernetes.logs import fetch_log_tail
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import (
     MemberPod,
@@ -58,7 +59,7 @@ from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import kill_orphaned_commands
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem, ExitedAtStartUp, FailedStart
 from meshkit_chaos.faults import (
     Impose,
     Kill,
@@ -350,6 +351,19 @@ class KubernetesEnvironment:
         await restore_resources(self.scope, member)
 
     async def _wait_until_ready(self, member: str, within: Duration) -> None:
+        """Wait until a member is ready. Raises FailedStart only if its program ran, as opposed to a pod that is pending."""
+        try:
+            await self._poll_until_ready(member, within)
+        except EnvironmentProblem as error:
+            pod = self.scope.pods.last.get(member)
+            if pod is None or not ((crashed := self.scope.incidents.restart_failed(pod)) or pod.running):
+                raise
+            output = await fetch_log_tail(self.scope, pod, self.secrets.redactor)
+            if not output:  # the API server may be the cause
+                raise
+            raise (ExitedAtStartUp if crashed else FailedStart)(error.message, hint=output, member=member) from error
+
+    async def _poll_until_ready(self, member: str, within: Duration) -> None:
         """Wait until a member's pod is ready, and then until the environment's own readiness check passes."""
         ready, last = self._description.readiness_check_of(member), CheckResult(False)
         async with fail_after(

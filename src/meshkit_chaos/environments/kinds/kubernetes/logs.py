@@ -7,7 +7,9 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import EVENTS, PODS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.member_log_collection import LOGS
+from meshkit_chaos.environments.output_tail import output_tail
 from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
@@ -15,6 +17,7 @@ from meshkit_chaos.slo import Duration
 
 _MAX_LINES: Final = 10_000
 _TIMEOUT: Final = Duration(30 * 10**9)
+_TAIL_TIMEOUT: Final = Duration(2 * 10**9)
 
 
 async def collect_pod_logs(scope: ActionContext, into: Path, redactor: Redactor) -> list[LogCollected | ProblemNoted]:
@@ -42,6 +45,17 @@ async def collect_pod_logs(scope: ActionContext, into: Path, redactor: Redactor)
     except (EnvironmentProblem, OSError) as error:
         collected.append(ProblemNoted(where="logs", message=str(error)))
     return collected
+
+
+async def fetch_log_tail(scope: ActionContext, pod: MemberPod, redactor: Redactor) -> str:
+    """Return the redacted end of a member's log for an error hint, or an empty string if it cannot be read."""
+    path, query = PODS.path(scope.namespace, pod.name), {"container": pod.container, "tailLines": "200"}
+    try:
+        async with fail_after(_TAIL_TIMEOUT, "the log was not read"):
+            output = await scope.api.log(path, query) or await scope.api.log(path, {**query, "previous": "true"})
+    except EnvironmentProblem:
+        return ""
+    return output_tail(redactor.data(output))
 
 
 def _format_event(event: KubeObject) -> bytes:

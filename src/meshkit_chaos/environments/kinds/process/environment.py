@@ -54,7 +54,7 @@ from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp
 from meshkit_chaos.faults import (
     SWITCH,
     Impose,
@@ -314,6 +314,9 @@ class ProcessEnvironment:
         await self._spawn(spec)
         try:
             await self._wait_until_ready(spec)
+            if self._description.readiness_check_of(spec.name) is None and self._processes.has_exited(spec.name):
+                message = f"member {spec.name} exited right after it was started"
+                raise ExitedAtStartUp(message, hint=await self.last_output(spec.name), member=spec.name)
         finally:
             self._processes.finish_launch([spec.name])
             await self._conditions.reapply_after_start(spec, ready=True)
@@ -407,6 +410,9 @@ class ProcessEnvironment:
             return build_member_state(self._specs[name], running.get(name), self._launches, self.state.binaries, {})
 
         return {name: observe_member(name) for name in (*self._long_running, *(() if self._network is None else (SWITCH,)))}
+
+    async def last_output(self, member: str) -> str:
+        return log_tail(self._specs[member], self.secrets.redactor)
 
     async def list_processes(self, member: str) -> list[ListedProcess]:
         return await LocalProcessTable(lambda: self._processes.running().get(member, ())).running()

@@ -13,7 +13,7 @@ from typing import Final
 from meshkit_chaos.environments.kinds.process.member_launcher import log_tail
 from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.environments.state_directory import MemberSpec
-from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp
+from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp, FailedStart
 from meshkit_chaos.scenario.environment_file_model import ReadinessCheck
 from meshkit_chaos.slo import Check, CheckResult, Duration
 
@@ -42,13 +42,15 @@ async def wait_until_ready(
         async with asyncio.timeout(ready.within.seconds - spent.seconds):
             while not last.ok:
                 if has_exited():
-                    raise ExitedAtStartUp(f"member {spec.name} exited before it was ready", hint=log_tail(spec, redactor))
+                    raise ExitedAtStartUp(
+                        f"member {spec.name} exited before it was ready", hint=log_tail(spec, redactor), member=spec.name
+                    )
                 last = await check_member(spec.name, ready.check, _CHECK_TIMEOUT)
                 if not last.ok:
                     await asyncio.sleep(_POLL_INTERVAL_S)
     except TimeoutError:
         message = f"member {spec.name} was not ready within {ready.within}: {last.detail}"
-        raise EnvironmentProblem(message, hint=log_tail(spec, redactor)) from None
+        raise FailedStart(message, hint=log_tail(spec, redactor), member=spec.name) from None
     except asyncio.CancelledError as error:
         error.add_note(f"member {spec.name} was not ready: {last.detail}")
         raise

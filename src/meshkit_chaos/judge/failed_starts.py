@@ -1,0 +1,56 @@
+"""Findings for members that a fault or its revert could not start again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from meshkit_chaos.judge.host_overload_exemption import EXCUSED
+from meshkit_chaos.judge.host_resource_shortages import find_shortages
+from meshkit_chaos.judge.outside_changes import find_outside_changes
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
+from meshkit_chaos.run_journal.gateway_outage_finder import find_gateway_outages
+from meshkit_chaos.text_formatting import format_list
+
+FAILED_START_PREFIX: Final = "start-failed-"
+
+
+def judge_failed_starts(record: Record) -> Iterator[Finding]:
+    """Yield a failure for each member that could not start again, or an inconclusive finding if the test may be the cause."""
+    windows, reported = {window.node: window for window in fault_windows(record)}, set[str]()
+    for entry, event in record.of(ev.StartFailed):
+        if event.member in reported:
+            continue
+        reported.add(event.member)
+        window = windows[event.node]
+        in_revert = window.revert_intended is not None and window.revert_intended < entry.t
+        step = f"{'at the revert of' if in_revert else 'during'} {window.fault} ({event.node})"
+        excuse = _find_other_cause(record, event, since=window.intended, until=entry.t)
+        sentence = f"{event.member} could not start again {step}: {event.reason}"
+        slow = "" if event.exited else "; if it only needs more time, raise `ready.within` and `rollback.within`"
+        yield Finding(
+            about="outcome",
+            id=f"{FAILED_START_PREFIX}{event.member}",
+            verdict="inconclusive" if excuse else "fail",
+            sentence=f"{sentence}; {EXCUSED}: {excuse}" if excuse else sentence,
+            hint=f"see the log of {event.member}{slow}",
+            evidence=(entry.seq,),
+        )
+
+
+def _find_other_cause(record: Record, event: ev.StartFailed, *, since: int, until: int) -> str:
+    """Describe what else can explain a failed start between two monotonic times, or return an empty string."""
+    if event.during:
+        return f"it was started during {format_list(event.during)}"
+    if changes := [one for one in find_outside_changes(record) if one.start <= until]:
+        return changes[0].reason
+    shortages = {one.resource for one in find_shortages(record) if one.start <= until and one.end >= since}
+    if "memory" in shortages or (shortages and not event.exited):
+        return "the machine was overloaded"
+    if event.exited:
+        return ""
+    if any(stall.since <= until and entry.t >= since for entry, stall in record.of(ev.RunnerStalled)):
+        return "the runner was stalled"
+    return next((one.reason for one in find_gateway_outages(record) if one.start <= until and one.end >= since), "")

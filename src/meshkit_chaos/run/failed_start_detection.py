@@ -1,0 +1,77 @@
+"""Detects members that cannot start again after a fault, and keeps their own error messages."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from typing import Final
+
+from meshkit_chaos.environments.protocol import Environment, ReadsOutput
+from meshkit_chaos.errors import ExitedAtStartUp, FailedStart
+from meshkit_chaos.faults.effect_evidence import InjectionProof
+from meshkit_chaos.run_journal import events as ev
+
+_START_UP_NS: Final = 5 * 10**9
+"""An exit this soon after a start is a failed start. Many servers open their port before they read their data."""
+
+
+class FailedStarts:
+    """The failed starts of one run that no retry has made good."""
+
+    def __init__(self, environment: Environment) -> None:
+        self._environment = environment
+        self._errors: dict[str, FailedStart] = {}
+        self._recent: dict[str, tuple[str, int]] = {}
+        self.down: set[str] = set()
+        """The members whose failed start was reported, and that have not started since."""
+
+    def note_error(self, error: FailedStart) -> None:
+        """Keep a member's first error, because the output of retries repeats or hides the cause."""
+        self._errors.setdefault(error.member, error)
+
+    def note_success(self, member: str) -> None:
+        self._errors.pop(member, None)
+        self.down.discard(member)
+
+    def take(self, node: str, members: Collection[str], active: Collection[InjectionProof]) -> list[ev.StartFailed]:
+        """Return the failed starts that made an injection or its revert fail.
+
+        If some members exited, the others are left out, because they may only be waiting for those.
+        """
+        errors = [self._errors.pop(member) for member in members if member in self._errors]
+        exits = [error for error in errors if isinstance(error, ExitedAtStartUp)]
+        return [self._report(node, error, active) for error in exits or errors]
+
+    def watch(self, node: str, members: Iterable[str], *, now: int) -> None:
+        """Attribute early exits of these members to the injection that has just restarted them."""
+        self._recent |= dict.fromkeys(members, (node, now))
+
+    def stop_watching(self) -> None:
+        """Stop attributing exits to earlier starts, because a new fault may cause them."""
+        self._recent.clear()
+
+    async def explain_exit(self, member: str, active: Collection[InjectionProof], *, now: int) -> ev.StartFailed | None:
+        """Return a failed start if a member that was found dead had only just been restarted."""
+        node, started = self._recent.pop(member, ("", 0))
+        if not node or now - started > _START_UP_NS or not isinstance(self._environment, ReadsOutput):
+            return None
+        output = await self._environment.last_output(member)
+        return self._report(node, ExitedAtStartUp("it exited right after its start", hint=output, member=member), active)
+
+    def _report(self, node: str, error: FailedStart, active: Collection[InjectionProof]) -> ev.StartFailed:
+        self.down.add(error.member)
+        return ev.StartFailed(
+            node=node,
+            member=error.member,
+            reason=error.with_hint,
+            exited=isinstance(error, ExitedAtStartUp),
+            during=tuple(other.name for other in active if other.aim.node != node and _may_cause(other, error)),
+        )
+
+
+def _may_cause(other: InjectionProof, error: FailedStart) -> bool:
+    """Return whether another active fault can keep a healthy member from starting. A lost peer explains no exit."""
+    if other.fault.momentary or "start" in other.fault.pulls:
+        return False
+    if not isinstance(error, ExitedAtStartUp) or "shape" in other.fault.pulls:
+        return True
+    return any(target == error.member or target in other.aim.dependencies for target in other.members)

@@ -1,0 +1,56 @@
+"""A real member that cannot start again fails the run, and the reports quote its error."""
+
+import json
+
+import pytest
+import yaml
+from lab_runs import Sandbox
+
+pytestmark = [pytest.mark.slow, pytest.mark.lab]
+NIGHTLY = pytest.mark.nightly
+ALIVE = {"command": ["sh", "-c", "grep -q sleep /proc/$(cat ${member.dir}/pid)/cmdline"]}
+STACK_TRACE = "seq 40; exit 2"
+
+
+@pytest.mark.parametrize(
+    ("step", "second_start", "ready"),
+    [
+        ({"fault": "kill", "hold": "500ms"}, STACK_TRACE, True),
+        pytest.param({"fault": "restart"}, "exit 1", True, marks=NIGHTLY),
+        pytest.param({"fault": "restart"}, "exit 1", False, marks=NIGHTLY),
+        pytest.param({"fault": "rolling-restart"}, "exit 0", True, marks=NIGHTLY),
+        pytest.param({"fault": "kill"}, "exit 1", False, marks=NIGHTLY),
+        pytest.param({"fault": "kill", "hold": "500ms"}, "echo $$ > pid; exec sleep 0.7", True, marks=NIGHTLY),
+        pytest.param({"fault": "stop", "hold": "500ms"}, "exec tail -f /dev/null", True, marks=NIGHTLY),
+    ],
+)
+def test_a_failed_start_fails_the_run_with_the_members_error(tmp_path, step, second_start, ready):
+    """The environment is clean whether the member exits or hangs, in the injection or the revert, before or after readiness."""
+    script = f"if [ -e pid ]; then echo panic: bad wal $((6 * 7)); {second_start}; fi; echo $$ > pid; exec sleep 300"
+    environment = {"version": 1, "name": "one", "kind": "process", "members": ["m"], "command": ["sh", "-c", script]}
+    (tmp_path / "one.yaml").write_text(yaml.safe_dump(environment | ({"ready": ALIVE | {"within": "1s"}} if ready else {})))
+    scenario = {
+        "id": "again",
+        "title": "Start again",
+        "steady_state": {"indicators": ["alive"], "for": "3s"},
+        "steps": [step | {"target": {"names": ["m"]}}],
+        "objectives": [{"recover": "alive", "within": "3s"}],
+        "rollback": {"within": "2s"},
+    }
+    file = {"version": 1, "environment": "one.yaml", "indicators": {"alive": {"probe": ALIVE}}, "scenarios": [scenario]}
+    (tmp_path / "file.yaml").write_text(yaml.safe_dump(file))
+    sandbox, out = Sandbox(tmp_path), tmp_path / "out"
+    try:
+        code, stdout, stderr = sandbox.command(
+            "run", "--file", str(tmp_path / "file.yaml"), "--out", str(out), "--allow-commands"
+        )
+    finally:
+        sandbox.sweep()
+    assert code in {1, 2}, stdout + stderr
+    (run,) = json.loads((out / "verdict.json").read_text())["runs"]
+    finding = {one["id"]: one for one in run["findings"]}["start-failed-m"]
+    if "tail" in second_start and finding["verdict"] == "inconclusive":
+        pytest.skip("a busy machine excuses a slow start")
+    assert (code, finding["verdict"], run["environment"]) == (1, "fail", "clean")
+    for report in (" ".join(stdout.split()), (out / "junit.xml").read_text(), (out / "report.html").read_text()):
+        assert "panic: bad wal 42" in report
