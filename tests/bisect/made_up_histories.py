@@ -94,7 +94,7 @@ def run_search(
 ) -> tuple[CulpritSearch, SearchState]:
     """Search to the end, or for at most ``runs`` runs. ``broken`` commits do not build, and ``after`` is a search to resume."""
     trials = list(after.trials) if after else []
-    builds: dict[int, str | None] = dict(after.builds) if after else {0: "good", history.bad: "bad"}
+    builds: dict[int, str | None] = dict(after.builds) if after else {history.good: "good", history.bad: "bad"}
     while True:
         search = CulpritSearch(history, settings, trials=trials, builds=builds, build_cost=BUILD_MINUTES / RUN_MINUTES)
         state = search.state()

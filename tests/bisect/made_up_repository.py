@@ -55,7 +55,7 @@ class MadeUpRepository:
     def commit(self, subject: str, files: Mapping[str, str]) -> str:
         self._made += 1
         for name, text in files.items():
-            (self.folder / name).parent.mkdir(exist_ok=True)
+            (self.folder / name).parent.mkdir(exist_ok=True, parents=True)
             (self.folder / name).write_text(text, encoding="utf-8")
         self.git("add", *files)
         self.git("commit", "--quiet", "--message", subject)

@@ -6,6 +6,7 @@ import random
 
 import pytest
 from made_up_histories import SECOND, make_objective_result, make_trial, simulate_comparison
+from msgspec import structs
 
 from meshkit_chaos.bisect.build_comparison_text import summarize_differences
 from meshkit_chaos.bisect.commit_run_results import ObjectiveResult, extract_objective_results
@@ -40,7 +41,17 @@ def compare_runs(base: Runs, head: Runs) -> BuildDifference:
         ([NEVER_RECOVERED] * 12, FAST_RUNS, "pass", "fails less often: in 0 of 12 runs (base: 12"),
         (FAST_RUNS, [NEVER_RECOVERED, *FAST_RUNS[1:]], "inconclusive", "fails in 1 of 12 runs (base: 0); this may be chance"),
         (FAST_RUNS[:3], SLOW_RUNS[:3], "inconclusive", "too few runs to detect any difference"),
-        (FAST_RUNS, [None] * 12, "inconclusive", "12 of 12 pairs of runs had no verdict: a member did not start"),
+        (
+            FAST_RUNS,
+            [None] * 12,
+            "inconclusive",
+            "12 of 12 pairs of runs had no verdict (base: 0, head: 12): a member did not start",
+        ),
+        (FAST_RUNS, [None] * 4 + FAST_RUNS[4:], "inconclusive", "(base: 0, head: 4)"),
+        (FAST_RUNS, [None, *FAST_RUNS[1:]], "pass", "(base: 0, head: 1)"),
+        ([None, *FAST_RUNS[1:]], [NEVER_RECOVERED, *FAST_RUNS[1:]], "inconclusive", "(base: 1, head: 0)"),
+        ([NEVER_RECOVERED] * 12, [NEVER_RECOVERED] * 12, "inconclusive", "fails on both builds: in 12 of 12"),
+        ([NEVER_RECOVERED] * 12, [NEVER_RECOVERED, *FAST_RUNS[1:]], "inconclusive", "fails on both builds: in 1 of 12"),
         ([], [], "inconclusive", "too few runs"),
     ],
 )
@@ -90,3 +101,16 @@ def test_a_time_too_close_to_call_still_counts_as_a_time(lo: int, hi: int, aroun
         run="", scenario="", title="", verdict="inconclusive", outcome="completed", environment="clean", findings=findings
     )
     assert [one.verdict for one in extract_objective_results(run).values()] == ["inconclusive"] * kept
+
+
+def test_head_that_never_starts_is_worse() -> None:
+    """The reason is the head's crash, even if the base has no verdict either."""
+    base, head = make_trial(None), structs.replace(make_trial(None), started=False, problem="ImportError")
+    (found,) = find_differences({"killed": [(base, head)] * 5})
+    assert (found.kind, found.sentence.endswith("ImportError")) == ("fails", True)
+
+
+def test_objective_that_no_run_decided_prevents_a_pass() -> None:
+    """The scenario's other objectives do not hide it."""
+    found = find_differences({"killed": [(make_trial(one), make_trial(one)) for one in FAST_RUNS]}, {"killed": ["writes"]})
+    assert [one.kind for one in found] == ["same", "undecided"]

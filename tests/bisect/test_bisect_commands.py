@@ -86,7 +86,6 @@ def test_changed_scenario_is_reported_and_no_code_is_blamed(repository: MadeUpRe
         ("bisect --good nowhere", 4, "'nowhere' is not a commit"),
         ("bisect --good=--all", 4, "'--all' is not a commit"),
         ("bisect --good HEAD", 4, "are both"),
-        ("bisect --good HEAD --bad good", 4, "swap --good and --bad"),
         ("bisect --good good --certainty 100%", 4, "from 50% to 99.9%"),
         ("bisect --good good --source ..", 4, "is not in a git checkout"),
         ("bisect --good good --objective other", 4, "available: converge-one-leader"),
@@ -172,7 +171,7 @@ def test_commands_and_table_in_the_manual_are_valid() -> None:
     assert len(lines) >= 5
     for name, rest in lines:
         cli.get_command(click.Context(cli), name).make_context(name, shlex.split(rest, comments=True))
-    table = page.partition("```yaml\n")[2].partition("```")[0]
+    table = page.rpartition("```yaml\n")[2].partition("```")[0]
     assert parse_module_table(table.encode(), path="", modules={"gossip", "leadership"})["docs/"] == []
 
 

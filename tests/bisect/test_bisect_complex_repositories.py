@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 from pathlib import Path
 
@@ -9,9 +10,11 @@ import pytest
 from made_up_histories import make_commit_range, make_objective_result, run_search
 from made_up_repository import MadeUpRepository, election_timeout_header
 
-from meshkit_chaos.bisect.search_report import collect_search_notes
+from meshkit_chaos.bisect.commit_run_results import ObjectiveResult
+from meshkit_chaos.bisect.search_report import collect_search_notes, describe_outcome, summarize_runs
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, open_commit_runner
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.commit_builds.commit_range import CommitRange
 from meshkit_chaos.history.project_store_opener import open_history
 
 Capture = pytest.CaptureFixture[str]
@@ -100,3 +103,22 @@ def test_the_address_of_the_history_is_not_printed(repository: MadeUpRepository,
     with open_history(place, make=True):
         assert run(["bisect", "--history", place]) == 0
     assert "hunter2" not in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("rate", [1, 0.4])
+@pytest.mark.parametrize("fix", [1, 3, 5, 7, 10])
+def test_fix_is_found_on_a_branch_in_a_merge_and_in_a_revert(fix: int, rate: float) -> None:
+    """The search also works backwards, for a failure that occurs always or sometimes."""
+    history = CommitRange(make_commit_range(10, parents={4: [1], 7: [3, 6]}, reverts={10: 8}).commits, seeks_fix=True)
+    chance = random.Random(fix)
+    search, state = run_search(
+        history,
+        lambda commit, _: make_objective_result(8 if not history.contains(commit, fix) and chance.random() < rate else 1),
+    )
+    assert describe_outcome(search, state).startswith(f"The failure was fixed by c{fix} ")
+
+
+def test_worst_time_is_never_below_the_median() -> None:
+    """Times without an upper bound are ranked by their lower bound."""
+    runs = [ObjectiveResult(failed=True, lo=seconds * 10**9) for seconds in (3, 4, 2)]
+    assert summarize_runs(runs).endswith("median more than 3 s, worst more than 4 s")

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-for directory in ("lab", "pipelines", "notify", "ground_truth"):
+for directory in ("lab", "pipelines", "notify", "ground_truth", "bisect"):
     sys.path.append(str(Path(__file__).parents[1] / directory))
 
 from lab_runs import Sandbox  # noqa: E402  # found through the lines above

@@ -50,6 +50,7 @@ DECISIONS: Final = (
         "for credentials instead"
     ),
     r"check the path, .*",
+    r"if it holds interpreted code .*|.* for a program in a directory|.*, or remove the binary",
     # placeholders that the user must fill in
     r".*….*|add observe\.paused|use `basic:`|serve the metrics on a separate address that needs no secret",
     # explanations of a key or parameter

@@ -22,9 +22,9 @@ _SYMBOLS: Final[dict[DifferenceKind, str]] = {
     "same": "✓",
 }
 _MAX_TEXT_LENGTH: Final = 400
-_MAX_TABLE_LENGTH: Final = 40_000
+_MAX_TABLE_LENGTH: Final = 30_000
 """The maximum length of the table, which keeps a comment within GitHub's limit of 65,536 characters."""
-_MAX_NOTES: Final = 3
+_MAX_NOTES: Final = 6
 
 
 def summarize_differences(differences: Sequence[BuildDifference]) -> tuple[Literal["pass", "fail", "inconclusive"], str]:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from collections import Counter
+from collections.abc import Sequence
 from typing import Final, Literal
 
 from msgspec import Struct, structs
@@ -10,6 +13,8 @@ from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
 from meshkit_chaos.judge.verdict_and_finding_types import Measurement, Verdict, VerdictName
 
 TrialPurpose = Literal["reproduce", "search", "confirm", "second step", "compare"]
+MAX_FAILED_STARTS: Final = 5
+"""The number of runs after which a build that never started counts as broken."""
 _MAX_INTERVAL_SHARE: Final = 1 / 3
 """An interval wider than this share of the limit has gaps in its samples, and may hide a failure."""
 
@@ -47,7 +52,7 @@ class CommitTrial(Struct, frozen=True, kw_only=True):
     """The result of one scenario run against the build of one commit, in a bisect search or a comparison.
 
     ``aim`` holds the run's seed and injection time. ``results`` holds only the objectives that the run decided, and ``problem``
-    explains why any others are missing.
+    explains why any others are missing. ``started`` is false if the build could not be deployed.
     """
 
     id: str
@@ -58,6 +63,7 @@ class CommitTrial(Struct, frozen=True, kw_only=True):
     machine: str = ""
     seconds: float = 0.0
     problem: str = ""
+    started: bool = True
 
 
 def extract_objective_results(verdict: Verdict) -> dict[str, ObjectiveResult]:
@@ -106,3 +112,14 @@ def with_limit(trial: CommitTrial, limit: int) -> CommitTrial:
         for name, one in trial.results.items()
     }
     return structs.replace(trial, results=results)
+
+
+def never_starts(trials: Sequence[CommitTrial]) -> bool:
+    """Return whether the runs of a build show that it cannot be deployed."""
+    return len(trials) >= MAX_FAILED_STARTS and not any(trial.started for trial in trials)
+
+
+def most_common_problem(trials: Sequence[CommitTrial]) -> str:
+    """Return the most common reason why these runs have no verdict. Reasons that differ only in numbers and ids are equal."""
+    kinds = [re.sub(r"\b\w*\d[\w.]*", "", trial.problem) for trial in trials]
+    return trials[kinds.index(Counter(kinds).most_common(1)[0][0])].problem if trials else ""

@@ -194,21 +194,21 @@ def _partition_suspects(
     for commit in sorted({commit for runs in observed.values() for commit in runs}):
         build = history.ancestors[commit]
         parts = [half for part in parts for half in (part & build, part & ~build) if half]
-    return [_evaluate_group(part, history.descendants[part.bit_length() - 1], observed, steady) for part in parts], steady
+    return [_evaluate_group(part, history.failing_if(part.bit_length() - 1), observed, steady) for part in parts], steady
 
 
 def _evaluate_group(
-    commits: CommitSet, later: CommitSet, observed: Observations, steady: Mapping[SeriesKey, FailureRates]
+    commits: CommitSet, failing: CommitSet, observed: Observations, steady: Mapping[SeriesKey, FailureRates]
 ) -> _SuspectGroup:
     """Compute the evidence that a group of commits caused a failure, for a bisect search.
 
-    ``later`` holds the commits that contain the group. The evidence measures whether their runs fail more often or are slower
-    than the other runs. ``steady`` holds the failure rates under the hypothesis that nothing changed.
+    ``failing`` holds the commits that would then have the failure. The evidence measures whether their runs fail more often or
+    are slower than the other runs. ``steady`` holds the failure rates under the hypothesis that nothing changed.
     """
     rates, slower, narrow = {}, 0.0, False
     for series, runs in observed.items():
-        before = _merge_runs(one for commit, one in runs.items() if not later >> commit & 1)
-        after = _merge_runs(one for commit, one in runs.items() if later >> commit & 1)
+        before = _merge_runs(one for commit, one in runs.items() if not failing >> commit & 1)
+        after = _merge_runs(one for commit, one in runs.items() if failing >> commit & 1)
         rates[series] = fit_increased_rate(before.counts, after.counts)
         # Compare passes with passes: the failure count already reflects that failures take longer.
         slower += slowdown_evidence(before.passed, after.passed) + slowdown_evidence(before.failed, after.failed)

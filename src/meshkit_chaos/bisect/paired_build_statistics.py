@@ -14,7 +14,12 @@ from typing import Final, Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.bisect.commit_run_results import CommitTrial, ObjectiveResult
+from meshkit_chaos.bisect.commit_run_results import (
+    CommitTrial,
+    ObjectiveResult,
+    most_common_problem,
+    never_starts,
+)
 from meshkit_chaos.gate.exact_statistics import fisher_p_value
 from meshkit_chaos.text_formatting import format_count, format_lower_bound, format_upper_bound
 
@@ -55,19 +60,28 @@ def default_pair_count(objectives: int) -> int:
     return _DEFAULT_PAIRS + (objectives - 1).bit_length()
 
 
-def find_differences(trials: Mapping[str, Sequence[TrialPair]]) -> tuple[BuildDifference, ...]:
+def find_differences(
+    trials: Mapping[str, Sequence[TrialPair]], objectives: Mapping[str, Sequence[str]] | None = None
+) -> tuple[BuildDifference, ...]:
     """Compare the runs of the base and the head build statistically, and return the result for every objective.
 
-    ``trials`` holds pairs of runs (base, head) by scenario. A scenario whose runs had no verdict is reported as undecided,
-    never as the same.
+    ``trials`` holds pairs of runs (base, head) by scenario. A scenario, or one of its ``objectives``, whose runs had no verdict
+    is reported as undecided, never as the same.
     """
     targets = [
         (scenario, objective)
         for scenario, pairs in trials.items()
-        for objective in dict.fromkeys(name for pair in pairs for trial in pair for name in trial.results) or [""]
+        for objective in _objective_names(pairs, (objectives or {}).get(scenario, ()))
     ]
     level = FALSE_POSITIVE_RATE / _TESTS_PER_OBJECTIVE / max(1, len(targets))
     return tuple(_compare_objective(scenario, objective, trials[scenario], level) for scenario, objective in targets)
+
+
+def _objective_names(pairs: Sequence[TrialPair], declared: Sequence[str]) -> list[str]:
+    """Return the objectives to compare, or one empty name for the whole scenario if a build never had a verdict."""
+    if not any(base.results for base, _ in pairs) or not any(head.results for _, head in pairs):
+        return [""]
+    return list(dict.fromkeys([*(name for pair in pairs for trial in pair for name in trial.results), *declared]))
 
 
 def _compare_objective(scenario: str, objective: str, pairs: Sequence[TrialPair], level: float) -> BuildDifference:
@@ -82,9 +96,11 @@ def _compare_objective(scenario: str, objective: str, pairs: Sequence[TrialPair]
     kind, sentence = _classify_difference(before, after, len(results), low, high, level) or _describe_no_difference(
         results, max(-low, high), level
     )
+    if before and after and kind not in ("fails", "slower"):
+        counts = f"fails on both builds: in {after} of {format_count(len(results), 'run')} (base: {before})"
+        kind, sentence = "undecided", counts + {"mended": ", which is less often", "faster": f"; {sentence}"}.get(kind, "")
     if len(results) < len(pairs):
-        problem = next((trial.problem for pair in pairs for trial in pair if trial.problem), "no verdict")
-        sentence += f"; {len(pairs) - len(results)} of {format_count(len(pairs), 'pair')} of runs had no verdict: {problem}"
+        kind, sentence = _account_for_missing_verdicts(kind, sentence, objective, pairs, decided=len(results))
     return BuildDifference(
         scenario=scenario,
         objective=objective,
@@ -96,6 +112,26 @@ def _compare_objective(scenario: str, objective: str, pairs: Sequence[TrialPair]
         least=int(low) if isfinite(low) else None,
         most=int(high) if isfinite(high) else None,
     )
+
+
+def _account_for_missing_verdicts(
+    kind: DifferenceKind, sentence: str, objective: str, pairs: Sequence[TrialPair], *, decided: int
+) -> tuple[DifferenceKind, str]:
+    """Add the runs without a verdict to a conclusion. They prevent a pass if the head build may have caused them."""
+    bases, heads = zip(*pairs, strict=True)
+    if never_starts(heads) and all(base.started for base in bases):
+        return "fails", f"does not start, unlike the base: in {len(heads)} of {len(heads)} runs, {most_common_problem(heads)}"
+    old, new = (
+        [one for one in side if not (objective in one.results if objective else one.results)] for side in (bases, heads)
+    )
+    chance = fisher_p_value(old_failures=len(old), old_runs=len(pairs), new_failures=len(new), new_runs=len(pairs))
+    starts_less = sum(one.started for one in heads) < sum(one.started for one in bases)
+    fails_unpaired = any(head.results[objective].failed for head in heads if objective in head.results)
+    if kind not in ("fails", "slower") and (starts_less or fails_unpaired or chance <= FALSE_POSITIVE_RATE):
+        kind = "undecided"
+    problem = most_common_problem([one for one in (*new, *old) if not one.started] or [*new, *old]) or "no reason was recorded"
+    missing = f"{len(pairs) - decided} of {format_count(len(pairs), 'pair')} of runs had no verdict"
+    return kind, f"{f'{sentence}; ' if decided else ''}{missing} (base: {len(old)}, head: {len(new)}): {problem}"
 
 
 def _classify_difference(

@@ -18,8 +18,8 @@ from meshkit_chaos.json_codec import convert
 class TriedCommit(Struct, frozen=True, kw_only=True):
     """A commit that a bisect search tried, with the results of its runs.
 
-    ``position`` is its index in the range, where the good commit is 0. ``after`` is true if it contains every commit that is
-    still suspected of causing the failure.
+    ``position`` is its index in the range, where the oldest commit is 0. ``after`` is true if it contains every commit that
+    is still suspected of causing the failure.
     """
 
     commit: Commit
@@ -27,6 +27,7 @@ class TriedCommit(Struct, frozen=True, kw_only=True):
     after: bool
     runs: tuple[ObjectiveResult, ...]
     problem: str = ""
+    runs_without_verdict: int = 0
 
 
 class BisectResult(Struct, frozen=True, kw_only=True, tag_field="document", tag="bisect"):
@@ -34,7 +35,8 @@ class BisectResult(Struct, frozen=True, kw_only=True, tag_field="document", tag=
 
     ``suspects`` holds the culprit or the remaining candidates, and ``certainty`` is the certainty of ``sentence``. ``steps``
     holds other commits that also made the scenario worse. ``tried`` lists the commits that were run or could not be run, oldest
-    first. ``command`` reproduces the failure.
+    first. ``command`` reproduces the failure. With ``seeks_fix``, the suspects ended the failure instead of causing it.
+    ``runs`` includes the ``runs_without_verdict``, whose most common reason is ``most_common_problem``.
     """
 
     schema: Literal[1] = 1
@@ -56,11 +58,14 @@ class BisectResult(Struct, frozen=True, kw_only=True, tag_field="document", tag=
     builds: int
     seconds: float
     tried: tuple[TriedCommit, ...]
+    seeks_fix: bool = False
+    runs_without_verdict: int = 0
+    most_common_problem: str = ""
 
     @property
     def is_conclusive(self) -> bool:
         """Whether the search reached a conclusion, rather than being unfinished or unable to reproduce the failure."""
-        return self.outcome not in ("unfinished", "not-reproduced")
+        return self.outcome not in ("unfinished", "not-reproduced", "not-compared")
 
 
 class CompareResult(Struct, frozen=True, kw_only=True, tag_field="document", tag="compare"):

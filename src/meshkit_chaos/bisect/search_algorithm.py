@@ -2,7 +2,7 @@
 
 A search has no state other than its trials and builds, so any process on any machine can continue it. It reproduces the failure
 on the bad build, narrows the range, confirms the culprit by running it and its parents, and then checks both sides of the
-culprit for a second regression.
+culprit for a second regression. In a search for a fix, the "culprit" is the commit from which on the failure is gone.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from meshkit_chaos.bisect.culprit_probabilities import (
     infer_culprit,
     infer_worsening_commit,
 )
-from meshkit_chaos.commit_builds.commit_range import GOOD, CommitRange, CommitSet, iter_positions, to_commit_set
+from meshkit_chaos.commit_builds.commit_range import OLDEST, CommitRange, CommitSet, iter_positions, to_commit_set
 from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset
 from meshkit_chaos.slo import Duration
 
-SearchOutcome = Literal["found", "one-of", "good-fails-too", "same-build", "not-reproduced", "unfinished"]
+SearchOutcome = Literal["found", "one-of", "good-fails-too", "same-build", "not-reproduced", "unfinished", "not-compared"]
 
 MAX_REPRODUCE_RUNS: Final = 30
 """The number of passes of the bad build after which the search gives up.
@@ -133,7 +133,7 @@ class CulpritSearch:
         self._failing = to_commit_set(history.position[trial.commit] for trial in self._failures)
         self.unbuilt = to_commit_set(commit for commit, digest in builds.items() if digest is None)
         self.undecidable = to_commit_set(self._find_undecidable())
-        self.taken_back = dict(self._find_reverted_failures())
+        self.taken_back = {} if history.seeks_fix else dict(self._find_reverted_failures())
         self._usable = history.all & ~self.unbuilt & ~self.undecidable
         for commit, revert in self.taken_back.items():
             self._usable &= ~history.descendants[commit] | history.descendants[revert]
@@ -162,7 +162,7 @@ class CulpritSearch:
 
         The search reproduces the failure, narrows the range, confirms the result, and then checks for further regressions.
         """
-        if self._has_same_binaries(GOOD, self.history.bad):
+        if self._has_same_binaries(self.history.good, self.history.bad):
             return SearchState(outcome="same-build")
         observed = self._collect_observations(self._usable)
         if not observed:
@@ -173,7 +173,7 @@ class CulpritSearch:
         injection_point = max(
             observed, key=lambda one: (one.machine == self.settings.machine, _count_failures(observed[one]))
         ).aim
-        if self._failing >> GOOD & 1 and reported_certainty(posterior.no_culprit) >= self.settings.certainty:
+        if self._failing >> self.history.good & 1 and reported_certainty(posterior.no_culprit) >= self.settings.certainty:
             return SearchState(
                 outcome="good-fails-too", suspects=Suspects(0, reported_certainty(posterior.no_culprit)), aim=injection_point
             )
@@ -190,7 +190,7 @@ class CulpritSearch:
                 likeliest=leader,
                 aim=injection_point,
             )
-        steps, run = self._find_second_regressions(leader, injection_point)
+        steps, run = ((), None) if self.history.seeks_fix else self._find_second_regressions(leader, injection_point)
         outcome: SearchOutcome = "found" if leader.commits.bit_count() == 1 else "one-of"
         return SearchState(outcome=outcome, next_run=run, suspects=leader, steps=steps, aim=injection_point)
 
@@ -229,7 +229,7 @@ class CulpritSearch:
         The result is always false for the good and the bad commit at the ends of the bisected range.
         """
         commit = self.history.position[trial.commit]
-        return not self._runs[commit] and commit not in (GOOD, self.history.bad)
+        return not self._runs[commit] and commit not in (self.history.good, self.history.bad)
 
     def _find_reverted_failures(self) -> Iterator[tuple[int, int]]:
         """Yield each commit that introduced a failure and was later reverted, together with its revert.
@@ -247,12 +247,12 @@ class CulpritSearch:
     def _filter_suspects(self, commits: CommitSet) -> CommitSet:
         """Return those of the commits that can have caused the failure.
 
-        This excludes the known good commit, and any commit that builds to the same binaries as one of its parents.
+        This excludes the oldest commit, and any commit that builds to the same binaries as one of its parents.
         """
         unchanged = [
             one for one in self.builds if any(self._has_same_binaries(one, parent) for parent in self.history.parents[one])
         ]
-        return commits & ~to_commit_set([GOOD, *unchanged])
+        return commits & ~to_commit_set([OLDEST, *unchanged])
 
     def _collect_observations(self, commits: CommitSet) -> Observations:
         """Return statistics of the passed and failed runs of these commits, grouped by machine, seed and injection time.
@@ -299,7 +299,7 @@ class CulpritSearch:
         if (run := self._next_reproduction_run()) is not None or not local_series:
             return run
         commits = list(iter_positions(self._usable))
-        builds = [self.history.ancestors[commit] for commit in commits]
+        builds = [self.history.answers_that_fail(commit) for commit in commits]
         with_build = 1 + self._build_cost / _RUNS_PER_BUILD
         choices = (
             (gain if commit in self.builds else gain / with_build, commit, series.aim)
@@ -336,13 +336,14 @@ class CulpritSearch:
     def _next_confirmation_run(self, suspects: Suspects, injection_point: InjectionPoint) -> NextRun | None:
         """Return the next run needed to confirm that the suspected commits caused the failure, or None if confirmed.
 
-        A commit is never blamed unless it was seen to fail. The good and the bad commit are also run, because a second
-        regression shows only in comparison with them.
+        A commit is never blamed unless it was seen to fail, nor named as the fix unless its parent was. The good and the bad
+        commit are also run, because a second regression shows only in comparison with them.
         """
         before, culprit = self.nearest_runnable(suspects.commits)
-        if not self._failing >> culprit & 1:
-            return NextRun(culprit, injection_point, "confirm")
-        wanted = (culprit, *before, GOOD, self.history.bad)
+        failing_side = before if self.history.seeks_fix else [culprit]
+        if not self._failing & to_commit_set(failing_side):
+            return NextRun(min(failing_side, key=self._runs.__getitem__), injection_point, "confirm")
+        wanted = (culprit, *before, self.history.good, self.history.bad)
         return next(
             (NextRun(commit, injection_point, "confirm") for commit in wanted if self._runs[commit] < _CONFIRMING_RUNS), None
         )

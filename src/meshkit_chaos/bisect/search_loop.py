@@ -8,7 +8,12 @@ from dataclasses import dataclass
 from statistics import fmean
 from typing import Final
 
-from meshkit_chaos.bisect.commit_run_results import CommitTrial, with_limit
+from meshkit_chaos.bisect.commit_run_results import (
+    CommitTrial,
+    most_common_problem,
+    never_starts,
+    with_limit,
+)
 from meshkit_chaos.bisect.commit_run_store import TrialStore
 from meshkit_chaos.bisect.paired_build_statistics import MAX_PAIRS
 from meshkit_chaos.bisect.result_json_types import BisectResult
@@ -17,7 +22,7 @@ from meshkit_chaos.bisect.search_report import collect_search_notes, collect_tri
 from meshkit_chaos.bisect.single_commit_runner import CommitRunner, describe_trial
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.commit_builds.build_cache import CommitBuild
-from meshkit_chaos.commit_builds.commit_range import GOOD, CommitRange, iter_positions
+from meshkit_chaos.commit_builds.commit_range import OLDEST, CommitRange, iter_positions
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.execution.environment_per_run import compute_environment_class
@@ -56,13 +61,14 @@ class Bisection:
         start_ns = clock.monotonic_ns()
         trials: list[CommitTrial] = []
         self._exchange_trials()
-        for end in (self.history.bad, GOOD):
-            self.runner.builds.require_build(self.history.commits[end])
         while True:
             search = self._build_search()
             state = search.state()
             if state.next_run is None:
                 return "The failure does not reproduce on this machine." if state.outcome == "unfinished" else ""
+            for name, end in (("bad", self.history.bad), ("good", self.history.good)):
+                if never_starts([one for one in trials if one.commit == self.history.commits[end].id]):
+                    return f"The {name} build does not start. Fix the cause, or choose another commit with --{name}."
             if len(trials) >= runs:
                 return f"The budget of {format_count(runs, 'run')} is used up."
             if time_budget is not None and clock.monotonic_ns() - start_ns >= time_budget.ns:
@@ -70,7 +76,7 @@ class Bisection:
             if len(trials) >= _MAX_RUNS_WITHOUT_VERDICT and not any(
                 map(search.is_evidence, trials[-_MAX_RUNS_WITHOUT_VERDICT:])
             ):
-                return f"{_MAX_RUNS_WITHOUT_VERDICT} runs in a row had no verdict, the last because {trials[-1].problem}."
+                return f"{_MAX_RUNS_WITHOUT_VERDICT} runs in a row had no verdict."
             position, injection_point, purpose = state.next_run
             commit = self.history.commits[position]
             if problem := self.runner.builds.get_or_build(commit).problem:
@@ -81,30 +87,35 @@ class Bisection:
             outcome = describe_trial(self._apply_limit(trial), search.objective)
             logger.info(f"run {len(self.log.trials)}, {_describe_progress(state, trial)}: {commit.short} {outcome}")
 
-    def result(self, *, branch: str, notes: Sequence[str], documents_changed: bool) -> BisectResult:
+    def result(self, *, branch: str, notes: Sequence[str], untested: Sequence[str], documents_changed: bool) -> BisectResult:
         """Build the result of the bisect search from the runs so far.
 
         ``notes`` are additional caveats to show. ``documents_changed`` is whether the scenario or environment file changed
-        within the range.
+        within the range. ``untested`` describes the changes that the builds do not contain.
         """
         search, commits, builds = self._build_search(), self.history.commits, self._builds_in_range()
-        state = search.state()
+        state, undecided = search.state(), [trial for trial in search.trials if not search.is_evidence(trial)]
+        if untested and state.outcome in ("same-build", "good-fails-too"):
+            state = SearchState(outcome="not-compared")
         return BisectResult(
             scenario=self.scenario.id,
             objective=search.objective,
             environment_class=compute_environment_class(self.runner.environment),
             branch=branch,
-            good=commits[GOOD],
-            bad=commits[-1],
+            good=commits[self.history.good],
+            bad=commits[self.history.bad],
             commits=len(commits) - 1,
             outcome=state.outcome,
             sentence=describe_outcome(search, state),
             suspects=tuple(commits[one] for one in iter_positions(state.suspects.commits if state.suspects else 0)),
             certainty=state.suspects.certainty if state.suspects else None,
             steps=tuple(commits[one] for step in state.steps for one in iter_positions(step.commits)),
-            notes=(*collect_search_notes(search, state), *notes),
+            notes=(*untested, *collect_search_notes(search, state), *notes),
             command=self._build_compare_command(search, state, documents_changed=documents_changed),
             runs=len(search.trials),
+            seeks_fix=self.history.seeks_fix,
+            runs_without_verdict=len(undecided),
+            most_common_problem=most_common_problem(undecided),
             builds=len(builds),
             seconds=round(sum(one.seconds for one in search.trials) + sum(one.seconds for one in builds.values()), 3),
             tried=tuple(collect_tried_commits(search, state, {commit: build.problem for commit, build in builds.items()})),
@@ -152,13 +163,14 @@ class Bisection:
             return ""
         commits = self.history.commits
         before, after = (
-            search.nearest_runnable(state.suspects.commits) if state.suspects.commits else ([GOOD], self.history.bad)
+            search.nearest_runnable(state.suspects.commits) if state.suspects.commits else ([OLDEST], self.history.newest)
         )
         older = self.history.parent_outside_range(after) if state.outcome == "found" else ""
         words = ["meshkit-chaos", "compare", older[:10] or commits[before[0]].short, commits[after].short, self.scenario.id]
         words += ["--seed", str(state.aim.seed), "--moment", str(Duration(state.aim.moment))]
         words += ["--documents-of", commits[-1].short] if documents_changed else []
-        failures = [trial.results[search.objective].failed for trial in search.decided if trial.commit == commits[after].id]
+        failing = commits[before[0] if self.history.seeks_fix else after]
+        failures = [trial.results[search.objective].failed for trial in search.decided if trial.commit == failing.id]
         if any(failures) and not all(failures):
             words += ["--runs", str(min(MAX_PAIRS, _EXPECTED_FAILURES * len(failures) // sum(failures)))]
         redact = Secrets.from_description(self.runner.environment).redactor.text

@@ -12,6 +12,7 @@ from meshkit_chaos.bisect.result_json_types import BisectResult
 from meshkit_chaos.bisect.search_algorithm import SearchSettings
 from meshkit_chaos.bisect.search_loop import Bisection
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, open_commit_runner, this_machine
+from meshkit_chaos.bisect.untested_changes import describe_untested_changes
 from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.commit_builds.commit_range import Commit
@@ -70,7 +71,7 @@ def find_failed_night(
 
 
 def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedFailure | None) -> BisectResult:
-    """Search for the commit that made a scenario fail, resuming an earlier search, and write the result files.
+    """Search for the commit that broke or fixed a scenario, resuming an earlier search, and write the result files.
 
     ``failure`` is a failed nightly run from the history, which provides defaults such as the good and the bad commit.
     """
@@ -84,17 +85,21 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
     repository = options.repository()
     good, bad = repository.commit(good_ref), repository.commit(search.bad or (failure.bad if failure else "HEAD"))
     history = repository.load_range(good, bad)
+    old, new = history.commits[0], history.commits[-1]
     name = failure.failed.scenario if failure else search.name
-    with open_commit_runner(options, repository, selection_filter([name or "*"]), documents_of=bad) as runner:
+    with open_commit_runner(options, repository, selection_filter([name or "*"]), documents_of=new) as runner:
         scenario = _select_scenario(runner, name)
         settings = _build_search_settings(scenario, search, failure)
         runner.check_permitted([scenario])
-        question = (bad.id, scenario.id, runner.scenarios.digest, runner.environment.digest, sorted(options.variables.items()))
-        log = TrialStore(options.out / "trials", question=question, commits=history.position)
-        known = f"; resuming after {format_count(len(log.trials), 'run')}" if log.trials else ""
-        logger.info(
-            f"{scenario.id}: {format_count(history.bad, 'commit')} from {good.short} (good) to {bad.short} (bad){known}"
+        question = (new.id, scenario.id, runner.scenarios.digest, runner.environment.digest, sorted(options.variables.items()))
+        direction = [bad.id] if history.seeks_fix else []
+        log = TrialStore(
+            options.out / "trials", question=(*question, *direction, *runner.builds.untracked_inputs), commits=history.position
         )
+        known = f"; resuming after {format_count(len(log.trials), 'run')}" if log.trials else ""
+        ends = [f"{good.short} (good)", f"{bad.short} (bad)"]
+        span = f"{ends[1]} to {ends[0]}; searching for the fix" if history.seeks_fix else " to ".join(ends)
+        logger.info(f"{scenario.id}: {format_count(history.newest, 'commit')} from {span}{known}")
         for name in (RESULT, PAGE):  # remove an earlier search's result files
             (options.out / name).unlink(missing_ok=True)
         bisection = Bisection(
@@ -106,14 +111,23 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
             share=search.share,
             limit=search.limit,
         )
+        untested, borrowed = ["The changes outside the builds were not checked."], []
         try:
+            for end in (bad, good):
+                runner.builds.require_build(end)
+            untested, borrowed = describe_untested_changes(runner, old, new), list(runner.describe_borrowed_files(old))
+            for note in untested:
+                logger.warning(f"warning: {note}")
             stopped = bisection.run_search(runs=search.runs, time_budget=search.time_budget)
         except KeyboardInterrupt:
             stopped = "The search was interrupted."
-        edits = repository.commits_touching(good, bad, runner.documents)
+        edits = repository.commits_touching(old, new, runner.documents)
         branch = failure.failed.subject.get("branch", "") if failure else ""
         result = bisection.result(
-            branch=branch, notes=list(_result_notes(edits, failure, stopped)), documents_changed=bool(edits)
+            branch=branch,
+            notes=[*borrowed, *_result_notes(edits, failure, stopped)],
+            untested=untested,
+            documents_changed=bool(edits),
         )
         write_derived(options.out / RESULT, encode_pretty(result))
         write_derived(options.out / PAGE, render_bisect_page(result).encode())

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import floor, inf
 from typing import Final, assert_never
 
-from meshkit_chaos.bisect.commit_run_results import ObjectiveResult
+from meshkit_chaos.bisect.commit_run_results import ObjectiveResult, most_common_problem
 from meshkit_chaos.bisect.result_json_types import BisectResult, TriedCommit
 from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchState
-from meshkit_chaos.commit_builds.commit_range import GOOD, CommitSet, iter_positions
+from meshkit_chaos.commit_builds.commit_range import CommitSet, iter_positions
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_measured_time
 
 _MIN_CERTAINTY_SHOWN: Final = 0.25
@@ -22,8 +22,13 @@ def format_certainty(certainty: float) -> str:
 
 def describe_outcome(search: CulpritSearch, state: SearchState) -> str:
     """Describe the outcome of a bisect search in one sentence, including the suspects and the certainty."""
+    caused, introduced = ("fixed", "fixed") if search.history.seeks_fix else ("caused", "introduced")
+    if state.outcome == "not-compared":
+        return "The builds do not explain the difference, and other changes could not be tested"
     if state.outcome == "same-build":
-        return "No commit caused the failure: the good and the bad commit produce identical binaries"
+        return f"No commit {caused} the failure: the good and the bad commit produce identical binaries"
+    if not search.decided:
+        return "No run of the bad build has a verdict, so there is no suspect commit"
     if state.suspects is None:
         return (
             f"The failure did not reproduce on the bad build in {format_count(len(search.decided), 'run')} with a verdict, so "
@@ -32,14 +37,16 @@ def describe_outcome(search: CulpritSearch, state: SearchState) -> str:
     commits, certain = state.suspects.commits, f"({format_certainty(state.suspects.certainty)} certain)"
     match state.outcome:
         case "found":
-            return f"The failure was introduced by {_describe_commits(search, commits)} {certain}"
+            return f"The failure was {introduced} by {_describe_commits(search, commits)} {certain}"
         case "one-of":
             return (
-                f"The failure was introduced by {_describe_commits(search, commits)}, which runs cannot distinguish {certain}"
+                f"The failure was {introduced} by {_describe_commits(search, commits)}, which runs cannot distinguish {certain}"
             )
         case "good-fails-too":
-            return f"The good build now fails just as often, so none of these commits caused the failure {certain}"
+            return f"The good build now fails just as often, so none of these commits {caused} the failure {certain}"
         case "not-reproduced" | "unfinished":
+            if state.suspects.certainty < _MIN_CERTAINTY_SHOWN:
+                return "The search is not finished, and the runs so far point to no commit"
             return f"The search is not finished. Remaining suspects: {_describe_commits(search, commits)} {certain}"
         case _:
             assert_never(state.outcome)
@@ -60,8 +67,8 @@ def collect_search_notes(search: CulpritSearch, state: SearchState) -> Iterator[
             f"The regression happened in several steps; it also got worse with {_describe_commits(search, step.commits)} "
             f"({format_certainty(step.certainty)} certain)."
         )
-    good = _results_for_commit(search, GOOD)
-    if state.outcome == "good-fails-too":
+    good = _results_for_commit(search, search.history.good)
+    if state.outcome == "good-fails-too" and not search.history.seeks_fix:
         yield (
             "Check the machine, the scenario and its environment. If the last pass may have been luck, try an older --good "
             "commit."
@@ -71,7 +78,7 @@ def collect_search_notes(search: CulpritSearch, state: SearchState) -> Iterator[
     if state.outcome == "not-reproduced":
         yield (
             "The failure may depend on the original machine, on a --var of that nightly run, or on other injection offsets "
-            "(--spread)."
+            "(--spread). If it is the other commit that fails, swap --good and --bad."
         )
     for commit, revert in search.taken_back.items():
         yield (
@@ -90,9 +97,11 @@ def _culprit_notes(search: CulpritSearch, position: int) -> Iterator[str]:
     """
     culprit = search.history.commits[position]
     if len(culprit.parents) > 1:
-        yield "This commit is a merge, and neither parent fails like this alone, so check how the two sides interact."
+        yield "This commit is a merge, and neither parent behaves like this alone, so check how the two sides interact."
     if (merge := search.history.find_merge_commit(position)) is not None:
         yield f"This commit was made on a branch, and was merged by {search.history.commits[merge]}."
+    if search.history.seeks_fix:
+        return
     if parent := search.history.parent_outside_range(position):
         yield (
             "Its parent is older than the good commit and was not run. To check whether the parent already failed, use "
@@ -125,20 +134,25 @@ def collect_tried_commits(
 ) -> Iterator[TriedCommit]:
     """Yield each commit that was run, or that could not be built or evaluated, with its results, oldest first."""
     suspects = state.suspects.commits if state.suspects else 0
-    problems = {trial.commit: f"no verdict: {trial.problem}" for trial in search.trials if not search.is_evidence(trial)}
-    problems |= {commit: f"does not build: {problem}" for commit, problem in build_problems.items() if problem}
     for position, commit in enumerate(search.history.commits):
-        if (runs := _results_for_commit(search, position)) or commit.id in problems:
+        undecided = [trial for trial in search.trials if trial.commit == commit.id and not search.is_evidence(trial)]
+        problem = f"no verdict: {most_common_problem(undecided)}" if undecided else ""
+        if build_problems.get(commit.id):
+            problem = f"does not build: {build_problems[commit.id]}"
+        if (runs := _results_for_commit(search, position)) or problem:
             after = bool(suspects) and not suspects & ~search.history.ancestors[position]
-            yield TriedCommit(commit=commit, position=position, after=after, runs=runs, problem=problems.get(commit.id, ""))
+            yield TriedCommit(
+                commit=commit, position=position, after=after, runs=runs, problem=problem, runs_without_verdict=len(undecided)
+            )
 
 
 def summarize_runs(runs: Sequence[ObjectiveResult]) -> str:
     """Summarize runs, such as ``3 of 9 runs failed; median 1.2–1.3 s, worst 4.1–4.2 s``."""
     summary = f"{sum(one.failed for one in runs)} of {format_count(len(runs), 'run')} failed"
-    times = sorted(
-        ((one.lo, one.hi) for one in runs if one.lo is not None), key=lambda time: inf if time[1] is None else time[1]
-    )
+    # Each bound is ranked separately, because intervals that overlap have no order.
+    lows = sorted(one.lo for one in runs if one.lo is not None)
+    highs = sorted((one.hi for one in runs if one.lo is not None), key=lambda high: inf if high is None else high)
+    times = list(zip(lows, highs, strict=True))
     return (
         f"{summary}; median {format_measured_time(*times[len(times) // 2])}, worst {format_measured_time(*times[-1])}"
         if times
@@ -156,7 +170,12 @@ def key_facts(result: BisectResult) -> list[tuple[str, str]]:
         f"{format_count(result.runs, 'run')}, {format_count(result.builds, 'build')}, "
         f"{format_duration(round(result.seconds * 1e9))}"
     )
-    return [*facts, ("searched", f"{format_count(result.commits, 'commit')}, {result.good.short}..{result.bad.short}: {spent}")]
+    old, new = (result.bad, result.good) if result.seeks_fix else (result.good, result.bad)
+    facts.append(("searched", f"{format_count(result.commits, 'commit')}, {old.short}..{new.short}: {spent}"))
+    if result.runs_without_verdict:
+        share = f"{result.runs_without_verdict} of {format_count(result.runs, 'run')}"
+        facts.append(("ignored", f"{share} had no verdict; most common reason: {result.most_common_problem}"))
+    return facts
 
 
 def format_bisect_text(result: BisectResult) -> str:

@@ -51,7 +51,7 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile, ScenarioFilter
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.text_formatting import format_measured_time
+from meshkit_chaos.text_formatting import format_list, format_measured_time
 
 RECORDS: Final = "records"
 _RECOVERY_ATTEMPTS: Final = 300
@@ -117,6 +117,11 @@ class CommitRunner:
             run_target.authorize_commands(scenarios, allow=self.options.allow_commands)
             add_redactor(run_target.redactor.text)
 
+    def describe_borrowed_files(self, commit: Commit) -> Iterator[str]:
+        """Yield a note if newer files, other than the YAML files, were added to a commit to build it."""
+        if names := [one_line(path) for path in self.builds.known[commit.id].borrowed if not path.endswith(".yaml")]:
+            yield f"{commit.short} lacks {format_list(names)}, so it was built with the newest version."
+
     def run(self, scenario: Scenario, commit: Commit, *, aim: InjectionPoint, purpose: TrialPurpose) -> CommitTrial:
         """Run a scenario once against a commit's build, record the run as usual, and return its result.
 
@@ -159,6 +164,7 @@ class CommitRunner:
             machine=this_machine(),
             seconds=(clock.monotonic_ns() - start_ns) / 1e9,
             problem=one_line(run_target.redactor.text(explain_undecided(verdict))),
+            started=not any(one.id == "deployed" and one.verdict == "not-run" for one in verdict.findings),
         )
 
 

@@ -10,10 +10,11 @@ from pathlib import Path
 
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table, select_affected_scenarios
 from meshkit_chaos.bisect.build_comparison_text import format_comparison_markdown, summarize_differences
-from meshkit_chaos.bisect.commit_run_results import InjectionPoint
-from meshkit_chaos.bisect.paired_build_statistics import TrialPair, default_pair_count, find_differences
+from meshkit_chaos.bisect.commit_run_results import InjectionPoint, never_starts
+from meshkit_chaos.bisect.paired_build_statistics import MAX_PAIRS, TrialPair, default_pair_count, find_differences
 from meshkit_chaos.bisect.result_json_types import CompareResult
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, describe_trial, open_commit_runner
+from meshkit_chaos.bisect.untested_changes import describe_untested_changes
 from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.clock import SystemClock
@@ -125,7 +126,7 @@ def _compare_builds(
 ) -> CompareResult:
     """Build both commits, run the scenarios on each, and return the comparison.
 
-    Passes without any run if there are no scenarios or the binaries are identical.
+    Passes without any run if there are no scenarios or nothing that the members use has changed.
     """
 
     def nothing_to_run(reason: str) -> CompareResult:
@@ -137,11 +138,22 @@ def _compare_builds(
     if not scenarios:
         return nothing_to_run("the change does not touch the modules of any scenario")
     runner.check_permitted(scenarios)
-    if runner.builds.require_build(comparison.head).identity == runner.builds.require_build(comparison.base).identity:
+    head, base = runner.builds.require_build(comparison.head), runner.builds.require_build(comparison.base)
+    untested = describe_untested_changes(runner, comparison.base, comparison.head)
+    notes = (*untested, *notes, *runner.describe_borrowed_files(comparison.base))
+    if head.identity == base.identity:
+        if untested:
+            return _unfinished_result(comparison, "Both commits produce identical builds, so nothing was run.", *notes)
         return nothing_to_run("both commits produce identical binaries")
+    for note in untested:
+        logger.warning(f"warning: {note}")
     trials, stopped = _run_pairs(runner, scenarios, comparison)
-    found = find_differences(trials)
+    found = find_differences(
+        trials, {one.id: [item.id for item in one.objectives if not item.informational] for one in scenarios}
+    )
     verdict, sentence = summarize_differences(found)
+    if untested and verdict == "pass":
+        verdict, sentence = "inconclusive", "Inconclusive: only part of the change was compared"
     notes += (stopped,) if stopped else ()
     return CompareResult(
         base=comparison.base, head=comparison.head, verdict=verdict, sentence=sentence, differences=found, notes=notes
@@ -153,7 +165,8 @@ def _run_pairs(
 ) -> tuple[dict[str, list[TrialPair]], str]:
     """Run each scenario in pairs on both builds. Return the pairs by scenario, and any reason for stopping early.
 
-    The order within a pair is random, so that drift over time favours neither build.
+    The order within a pair is random, so that drift over time favours neither build. Up to half of the pairs are replaced
+    if they have no verdict.
     """
     pair_count = comparison.runs or default_pair_count(
         sum(not item.informational for scenario in scenarios for item in scenario.objectives)
@@ -164,8 +177,8 @@ def _run_pairs(
     trials: dict[str, list[TrialPair]] = {scenario.id: [] for scenario in scenarios}
     clock, rng = SystemClock(), random.Random(comparison.seed)  # noqa: S311  # not used for security
     start_ns = clock.monotonic_ns()
-    for number in range(pair_count):
-        for scenario in scenarios:
+    for number in range(min(MAX_PAIRS, pair_count + pair_count // 2)):
+        for scenario in (one for one in scenarios if _needs_another_pair(trials[one.id], pair_count)):
             if comparison.time_budget is not None and clock.monotonic_ns() - start_ns >= comparison.time_budget.ns:
                 return (
                     trials,
@@ -178,14 +191,22 @@ def _run_pairs(
             by_commit = {commit: runner.run(scenario, commit, aim=injection_point, purpose="compare") for commit in order}
             base, head = by_commit[comparison.base], by_commit[comparison.head]
             trials[scenario.id].append((base, head))
-            logger.info(f"{scenario.id} {number + 1} of {pair_count}: base {describe_trial(base)}; head {describe_trial(head)}")
+            progress = f"{number + 1} of {pair_count}" if number < pair_count else "again, for a pair without a verdict"
+            logger.info(f"{scenario.id} {progress}: base {describe_trial(base)}; head {describe_trial(head)}")
     return trials, ""
 
 
-def _unfinished_result(comparison: CompareOptions, reason: str) -> CompareResult:
+def _needs_another_pair(pairs: Sequence[TrialPair], wanted: int) -> bool:
+    if any(map(never_starts, zip(*pairs, strict=True))):
+        return False
+    decided = sum(all(trial.results for trial in pair) for pair in pairs)
+    return len(pairs) < wanted or 0 < decided < wanted
+
+
+def _unfinished_result(comparison: CompareOptions, *notes: str) -> CompareResult:
     """Return an inconclusive result for a comparison that did not finish."""
     return CompareResult(
-        base=comparison.base, head=comparison.head, verdict="inconclusive", sentence="Not compared", notes=(reason,)
+        base=comparison.base, head=comparison.head, verdict="inconclusive", sentence="Not compared", notes=notes
     )
 
 

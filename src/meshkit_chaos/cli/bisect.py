@@ -39,9 +39,7 @@ _EXIT_UNFINISHED: Final = 2
 )
 @click.argument("name", metavar="[SCENARIO]", required=False)
 @click.option("--good", metavar="COMMIT", help="A commit on which the scenario passes.  [default: from the history]")
-@click.option(
-    "--bad", metavar="COMMIT", help="A later commit on which the scenario fails.  [default: from the history, or HEAD]"
-)
+@click.option("--bad", metavar="COMMIT", help="A commit on which the scenario fails.  [default: from the history, or HEAD]")
 @FILE
 @ENVIRONMENT_FILE
 @SOURCE
@@ -135,11 +133,13 @@ def bisect_command(
 ) -> int:
     """Find the commit that made SCENARIO fail, even if it fails only intermittently.
 
-    Each commit is built with the build commands in the environment's `binaries`. All builds run with the scenario and
-    environment files of the bad commit. Without SCENARIO, the command picks the most severe failing scenario in the history. To
-    resume a search, run the same command again.
+    If --bad is older than --good, find the commit that fixed SCENARIO instead.
 
-    Exits with code 0 if the commit was found or there is nothing to search, and with code 2 if the search is not finished.
+    Each commit is built as the environment's `binaries` or its Compose files describe. All builds run with the scenario and
+    environment files of the newest commit. Without SCENARIO, the command picks the most severe failing scenario in the history.
+    To resume a search, run the same command again.
+
+    Exits with code 0 if the commit was found or there is nothing to search, and with code 2 if the search has no answer.
     """
     options = CommitOptions(
         file=file,

@@ -1,7 +1,7 @@
 """Builds each commit once in a clean worktree, with its own ``binaries``, and caches the output by digest.
 
-Given an environment, this module returns the same environment with the binaries of a commit. Binaries that do not come from the
-repository are unchanged. An environment that no commit could affect is rejected.
+Given an environment, this module returns the same environment with the binaries and images of a commit. Binaries that do not
+come from the repository are unchanged. An environment that no commit could affect is rejected.
 """
 
 from __future__ import annotations
@@ -9,42 +9,48 @@ from __future__ import annotations
 import hashlib
 import os
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
 from msgspec import Struct, structs
 
 from meshkit_chaos.clock import Clock
+from meshkit_chaos.commit_builds.borrowed_files import borrow_files, borrowed_digest, find_build_scripts, list_test_directory
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.commit_builds.worktrees import Worktrees
 from meshkit_chaos.durable_files import make_folders, sync_folder, write_durably
+from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
 from meshkit_chaos.environments.template_substitution import render
-from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
+from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentProblem, UsageError
 from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
 from meshkit_chaos.native_binaries.build import BuildContext, build
-from meshkit_chaos.native_binaries.directory_content import copy_content, list_content
+from meshkit_chaos.native_binaries.directory_content import copy_content, list_build
 from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.scenario.binary_references import binaries_used_by, programs_in_binary
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
 
 
 class CommitBuild(Struct, frozen=True, kw_only=True):
     """The outcome of building one commit.
 
-    ``digests`` maps binary names to digests. ``problem`` is the reason if the commit does not build.
+    ``digests`` maps binary names to digests. ``problem`` is the reason if the commit does not build. ``images`` has
+    the built image of each service, and ``borrowed`` the digests of the files that were added to the commit, by path.
     """
 
     digests: dict[str, str] = {}
     problem: str = ""
     seconds: float = 0.0
+    images: dict[str, str] = {}
+    borrowed: dict[str, str] = {}
 
     @property
     def identity(self) -> str | None:
-        """A string that is equal for builds with identical binaries, or None if the build failed."""
-        return None if self.problem else " ".join(digest for _, digest in sorted(self.digests.items()))
+        """A string that is equal for builds with identical binaries and images, or None if the build failed."""
+        return None if self.problem else " ".join(digest for _, digest in sorted([*self.digests.items(), *self.images.items()]))
 
 
 class BuildRecipe(Struct, frozen=True, kw_only=True):
@@ -52,70 +58,137 @@ class BuildRecipe(Struct, frozen=True, kw_only=True):
 
     ``varied`` holds the binaries that come from the repository, with paths relative to its root. ``fixed`` holds the other
     binaries, with absolute paths. ``document`` is the path of the environment file relative to the root, or empty if the
-    repository does not track it. ``given`` holds the values from ``--var``.
+    repository does not track it.
+
+    ``folder`` is the environment file's directory in the user's checkout. ``environment`` was read from ``files_root``, which
+    is that checkout or a worktree of ``commit``.
     """
 
     varied: tuple[BinaryDescription, ...]
     fixed: tuple[BinaryDescription, ...]
     document: str
-    given: dict[str, str]
+    environment: EnvironmentDescription
+    commit: Commit
+    folder: str
+    files_root: str
+    sources: ProjectSources
+
+    def to_repository_path(self, path: Path, repository: SourceRepository) -> Path | None:
+        """Return a path in ``files_root`` or in the checkout relative to the repository's root, or else None."""
+        return SourceRepository(Path(self.files_root)).relative_path(path) or repository.relative_path(path)
+
+    def builds_images(self, repository: SourceRepository) -> bool:
+        return any(self.to_repository_path(context, repository) for context in self.sources.contexts)
 
 
 def derive_recipe(
     environment: EnvironmentDescription, repository: SourceRepository, *, folder: Path, commit: Commit
 ) -> BuildRecipe:
-    """Return how to build an environment's binaries for any commit of a repository.
+    """Return how to build an environment's binaries and images for any commit of a repository.
 
-    The binaries are split into those that come from the repository, as of ``commit``, and those that stay fixed. ``folder`` is
-    the directory of the environment file in the user's checkout. Raises UsageError if no binary comes from the repository, or
-    if one is built in a directory outside it.
+    ``folder`` is the directory of the environment file in the user's checkout. Raises UsageError if nothing that runs comes
+    from the repository as of ``commit``, or if a binary is built in a directory outside it.
     """
+    varied, fixed = _split_binaries(environment, repository, folder=folder, commit=commit)
+    file, inside = Path(environment.path), repository.relative_path(folder.resolve())
+    recipe = BuildRecipe(
+        varied=tuple(varied),
+        fixed=tuple(fixed),
+        document=str(repository.tracked_path(folder / file.name, commit) or ""),
+        environment=environment,
+        commit=commit,
+        folder=str(folder.resolve()),
+        files_root=str((file.parent.resolve() / file.name).parents[len(inside.parts)] if inside else repository.root),
+        sources=load_driver(environment).find_sources(environment),
+    )
+    if recipe.builds_images(repository) or {one.name for one in varied} & {*binaries_used_by(*environment.all_programs)}:
+        return recipe
+    if varied:
+        raise UsageError(
+            f"no command of environment {environment.name} uses the binary {varied[0].name}, so every commit would run the "
+            "same code",
+            hint=f"in `command`, replace its path with ${{binary.{varied[0].name}}}",
+        )
+    raise UsageError(
+        f"no binary of environment {environment.name} is built from {repository.root}, so every commit would run the same code",
+        hint="list the program or its source directory under `binaries:`, such as `app: {path: ../src, native: any}`, and use "
+        "it as ${binary.app}; if the source is in another repository, pass it with --source",
+    )
+
+
+def _split_binaries(
+    environment: EnvironmentDescription, repository: SourceRepository, *, folder: Path, commit: Commit
+) -> tuple[list[BinaryDescription], list[BinaryDescription]]:
+    """Return the binaries that come from the repository, and those that are the same for every commit."""
     values = {f"var.{name}": text for name, text in environment.vars.items()}
     varied, fixed = [], []
     for binary in environment.binaries.values():
-        file = folder.resolve() / render(binary.path, values)
-        path = repository.relative_path(file) if binary.build else repository.tracked_path(file, commit)
-        build_folder = repository.relative_path(folder.resolve() / binary.folder) if binary.build else Path()
-        if path is None:
+        file, directory = folder.resolve() / render(binary.path, values), folder.resolve() / binary.folder
+        path = repository.relative_path(file)
+        build_folder = repository.relative_path(directory) if binary.build else Path()
+        if path is None or not (binary.build or repository.has_source(path, commit)):
             fixed.append(structs.replace(binary, path=str(file), sbom=""))
         elif build_folder is None:
             raise UsageError(
-                f"binary {binary.name} is built in {(folder / binary.folder).resolve()}, which is outside {repository.root}",
+                f"binary {binary.name} is built in {directory.resolve()}, which is outside {repository.root}",
                 hint="set the binary's `folder` to a directory inside the repository, so that each commit can be built in its "
                 "own git worktree",
             )
         else:
-            varied.append(structs.replace(binary, path=str(path), folder=str(build_folder), digest="", sbom=""))
-    if not varied:
-        raise UsageError(
-            f"no binary of environment {environment.name} is built from {repository.root}, so every commit would run the same "
-            "code",
-            hint="describe the build under `binaries:`; if the source is in another repository, pass it with --source",
-        )
-    document = repository.tracked_path(folder / Path(environment.path).name, commit)
-    given = {name: environment.vars[name] for name in environment.given}
-    return BuildRecipe(varied=tuple(varied), fixed=tuple(fixed), document=str(document or ""), given=given)
+            command = tuple(_anchor_outside_path(word, directory, repository) for word in binary.build)
+            varied.append(structs.replace(binary, path=str(path), folder=str(build_folder), build=command, digest="", sbom=""))
+    return varied, fixed
+
+
+def _anchor_outside_path(word: str, directory: Path, repository: SourceRepository) -> str:
+    """Make a build command's argument absolute if it names a file beside the repository, which a worktree would not find."""
+    path = directory / word
+    is_outside = word.startswith("../") and os.path.lexists(path) and repository.relative_path(path) is None
+    return str(path.resolve()) if is_outside else word
 
 
 def _binaries_at_commit(
     recipe: BuildRecipe, repository: SourceRepository, commit: Commit, worktree: Path
 ) -> Sequence[BinaryDescription]:
-    """Return the binaries to build for a commit, using the build commands from that commit's own environment file.
+    """Return the binaries to build for a commit, using the paths and commands from that commit's own environment file.
 
-    The default commands in ``recipe`` are used if the commit's worktree has none that can be read.
+    Those in ``recipe`` are used if the commit's worktree has none that can be read.
     """
-    file = worktree / recipe.document
-    environment = load_environment_if_valid(file)
+    environment = load_environment_if_valid(worktree / recipe.document)
     if environment is None:
         return recipe.varied
-    environment = structs.replace(environment, vars={**environment.vars, **recipe.given})
+    given = {name: recipe.environment.vars[name] for name in recipe.environment.given}
     try:
-        varied = derive_recipe(environment, repository, folder=(repository.root / recipe.document).parent, commit=commit).varied
+        varied, _ = _split_binaries(
+            structs.replace(environment, vars=environment.vars | given), repository, folder=Path(recipe.folder), commit=commit
+        )
     except ChaosError:
         return recipe.varied
-    commands = {one.name: {"build": one.build, "path": one.path, "folder": one.folder} for one in varied if one.build}
     # A binary without a build command in the recipe gets none, because the user never approved one.
-    return [structs.replace(one, **commands.get(one.name, {})) if one.build else one for one in recipe.varied]
+    own = {(one.name, bool(one.build)): {"build": one.build, "path": one.path, "folder": one.folder} for one in varied}
+    return [
+        structs.replace(one, **own.get((one.name, bool(one.build)), {}))
+        if one.build or not (worktree / one.path).exists()
+        else one
+        for one in recipe.varied
+    ]
+
+
+def _files_to_borrow(
+    recipe: BuildRecipe, repository: SourceRepository, commit: Commit, worktree: Path, binaries: Sequence[BinaryDescription]
+) -> Iterator[Path]:
+    """Yield the build scripts, and the environment file's directory if the commit is older than that file."""
+    root, folder = Path(recipe.files_root), repository.relative_path(Path(recipe.folder))
+    if folder is not None and folder.parts and not (worktree / folder / Path(recipe.environment.path).name).exists():
+        moved = map(Path, repository.differing_paths(commit, recipe.commit, only="R"))
+        is_new = not (worktree / folder).exists() and not any(path.is_relative_to(folder) for path in moved)
+        if is_new or "chaos" in folder.name:  # any other directory may hold the system's own source
+            yield from list_test_directory(root, folder, outputs=[Path(one.path) for one in binaries if one.build])
+    for binary in binaries:
+        yield from find_build_scripts(binary, root)
+    for dockerfile in recipe.sources.dockerfiles:
+        if dockerfile.is_absolute() and (path := recipe.to_repository_path(dockerfile, repository)):
+            yield path
 
 
 class BuildCache:
@@ -128,15 +201,28 @@ class BuildCache:
     def __init__(
         self, folder: Path, recipe: BuildRecipe, *, worktrees: Worktrees, clock: Clock, report: Callable[[str], None]
     ) -> None:
-        self._recipe, self._worktrees, self._clock, self._report = recipe, worktrees, clock, report
+        self.recipe, self.worktrees, self._clock, self._report = recipe, worktrees, clock, report
+        self.repository, self._driver = worktrees.repository, load_driver(recipe.environment)
+        key = (recipe.varied, recipe.document, host_platform(), self.untracked_inputs)
         self._binaries = folder.absolute() / "sha256"
-        self._records = folder / hashlib.sha256(encode((recipe.varied, recipe.document, host_platform()))).hexdigest()[:12]
+        self._records = folder / hashlib.sha256(encode(key)).hexdigest()[:12]
         self._known = {path.stem: record for path in self._records.glob("*.json") if (record := self._load_record(path))}
 
     @property
     def known(self) -> Mapping[str, CommitBuild]:
         """The cached builds, by commit id."""
         return self._known
+
+    @property
+    def untracked_inputs(self) -> list[str]:
+        """The digests of the scripts and image settings that affect a build without being part of its commit."""
+        recipe, root = self.recipe, Path(self.recipe.files_root)
+        files = [Path(word) for binary in recipe.varied for word in binary.build if word.startswith("/")]
+        if not recipe.document:
+            files += [root / path for binary in recipe.varied for path in find_build_scripts(binary, root)]
+        scripts = [borrowed_digest(file) for file in files if os.path.isfile(file)]  # noqa: PTH113  # the word may be too long
+        settings = recipe.sources.build_settings.replace(recipe.files_root, "")
+        return [*scripts, hashlib.sha256(settings.encode()).hexdigest()] if recipe.sources.contexts else scripts
 
     def get_or_build(self, commit: Commit) -> CommitBuild:
         """Return the cached build of a commit, building the commit first if necessary. The build may have failed."""
@@ -155,60 +241,88 @@ class BuildCache:
         if commit.id in self._known and self._known[commit.id].problem:
             del self._known[commit.id]
         if problem := self.get_or_build(commit).problem:
-            raise CannotRun(f"{commit} does not build: {problem}", hint=f"its logs are in {self._records / commit.id}")
+            logs = self._records / commit.id
+            hint = f"its logs are in {logs}" if logs.exists() else "check the paths of the build, or choose another commit"
+            raise CannotRun(f"{commit} does not build: {problem}", hint=hint)
         return self._known[commit.id]
 
     def with_binaries_of(self, environment: EnvironmentDescription, commit: Commit) -> EnvironmentDescription:
-        """Return the environment with its binaries replaced by the exact files built from this commit."""
+        """Return the environment with its binaries and images replaced by those that were built from this commit."""
         digests = self.get_or_build(commit).digests
+        if images := self._known[commit.id].images:
+            environment = self._driver.with_images(environment, images)
         cached = [
             structs.replace(binary, path=str(self._binaries / digests[binary.name]), digest=digests[binary.name])
-            for binary in self._recipe.varied
+            for binary in self.recipe.varied
         ]
-        return structs.replace(environment, binaries={binary.name: binary for binary in (*cached, *self._recipe.fixed)})
+        return structs.replace(environment, binaries={binary.name: binary for binary in (*cached, *self.recipe.fixed)})
 
     def _load_record(self, path: Path) -> CommitBuild | None:
-        """Load a build record, or return None to force a rebuild if it is damaged or one of its binaries is gone."""
+        """Load a build record, or return None to force a rebuild if it is damaged, outdated or incomplete."""
         try:
             record = decode(path.read_bytes(), CommitBuild)
         except (msgspec.MsgspecError, ValueError):
             return None
-        return record if all((self._binaries / digest).exists() for digest in record.digests.values()) else None
+        is_current = all(borrowed_digest(Path(self.recipe.files_root, path)) == then for path, then in record.borrowed.items())
+        is_stored = all((self._binaries / digest).exists() for digest in record.digests.values())
+        return record if is_current and is_stored and self._driver.has_images(record.images) else None
 
     def _build_commit(self, commit: Commit) -> CommitBuild:
-        """Build a commit's binaries in a temporary worktree, and store them.
+        """Build a commit in a temporary worktree, and store the output. Return its digests, or the first problem."""
+        with self.worktrees.checked_out(commit, purpose="build") as root:
+            started_ns, binaries = self._clock.monotonic_ns(), _binaries_at_commit(self.recipe, self.repository, commit, root)
+            wanted = list(_files_to_borrow(self.recipe, self.repository, commit, root, binaries))
+            borrowed = borrow_files(wanted, root=Path(self.recipe.files_root), worktree=root)
+            try:
+                digests = {binary.name: self._build_binary(binary, commit, root) for binary in binaries}
+                result = CommitBuild(digests=digests, images=self._build_images(root))
+            except EnvironmentProblem as error:
+                result = CommitBuild(problem=one_line(error.message.replace(f"{root}/", "")))
+            return structs.replace(result, borrowed=borrowed, seconds=(self._clock.monotonic_ns() - started_ns) / 1e9)
 
-        Return their digests, or the first problem.
-        """
-        marker_env, digests, seconds = self._worktrees.marker_env, {}, 0.0
-        with self._worktrees.checked_out(commit, purpose="build") as root:
-            context = BuildContext(
+    def _build_binary(self, binary: BinaryDescription, commit: Commit, root: Path) -> str:
+        """Build and store one binary in a worktree, and return its digest. Raises EnvironmentProblem."""
+        if not (root / binary.folder).is_dir():
+            raise EnvironmentProblem(f"{binary.name}: this commit has no directory {binary.folder}")
+        if not binary.build and not (root / binary.path).exists():
+            raise EnvironmentProblem(f"{binary.name}: this commit has no {binary.path}")
+        marker_env = self.worktrees.marker_env
+        built = build(
+            structs.replace(binary, pass_on=(*binary.pass_on, *marker_env)),
+            path=binary.path,
+            context=BuildContext(
                 base=root, logs=self._records / commit.id, seen={**os.environ, **marker_env}, clock=self._clock
-            )
-            for binary in _binaries_at_commit(self._recipe, self._worktrees.repository, commit, root):
-                if not (root / binary.folder).is_dir():
-                    return CommitBuild(problem=f"{binary.name}: this commit has no directory {binary.folder}", seconds=seconds)
-                built = build(
-                    structs.replace(binary, pass_on=(*binary.pass_on, *marker_env)), path=binary.path, context=context
-                )
-                seconds += built.seconds
-                if not built.ok or built.facts is None:
-                    problem = one_line(built.problems[0].replace(f"{root}/", ""))
-                    return CommitBuild(problem=f"{binary.name}: {problem}", seconds=seconds)
-                digests[binary.name] = built.facts.digest
-                self._store_binary(root / binary.path, built.facts.digest)
-        return CommitBuild(digests=digests, seconds=seconds)
-
-    def _store_binary(self, file: Path, digest: str) -> None:
-        """Copy a binary into the cache under its digest, atomically and durably."""
+            ),
+            programs=programs_in_binary(self.recipe.environment, binary.name),
+        )
+        if not built.ok or built.facts is None:
+            raise EnvironmentProblem(f"{binary.name}: {built.problems[0]}")
         make_folders(self._binaries)
-        if file.is_dir():
-            if not (self._binaries / digest).exists():
-                partial = self._binaries / ".new-directory"
-                shutil.rmtree(partial, ignore_errors=True)
-                copy_content(list_content(file), partial)
-                partial.replace(self._binaries / digest)
-            return
+        if built.facts.is_directory:
+            self._store_directory(root / binary.path, built.facts.digest, is_source=not binary.build)
+        else:
+            self._store_file(root / binary.path, built.facts.digest)
+        return built.facts.digest
+
+    def _build_images(self, root: Path) -> dict[str, str]:
+        def relocate(text: str) -> str:
+            path = self.recipe.to_repository_path(Path(text), self.repository) if text.startswith("/") else None
+            return text if path is None else str(root / path)
+
+        return (
+            self._driver.build_images(self.recipe.environment, relocate) if self.recipe.builds_images(self.repository) else {}
+        )
+
+    def _store_directory(self, directory: Path, digest: str, *, is_source: bool) -> None:
+        """Copy a directory into the cache atomically. Each run verifies the digest, so the files are not synced."""
+        if not (self._binaries / digest).exists():
+            partial = self._binaries / ".new-directory"
+            shutil.rmtree(partial, ignore_errors=True)
+            copy_content(list_build(directory, is_source=is_source), partial)
+            partial.replace(self._binaries / digest)
+
+    def _store_file(self, file: Path, digest: str) -> None:
+        """Copy a file into the cache under its digest, atomically and durably."""
         partial = self._binaries / ".new"
         with file.open("rb") as source, partial.open("wb") as copy:
             shutil.copyfileobj(source, copy)

@@ -1,6 +1,6 @@
 """The commits between a good and a bad build, and their ancestry.
 
-A commit is identified by its position: the good commit is 0, parents come before their children, and the bad commit is last. A
+A commit is identified by its position: the oldest commit is 0, and parents come before their children. A
 set of commits is an integer with one bit for each position, because a search intersects thousands of sets for every run.
 """
 
@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 CommitSet: TypeAlias = int
-GOOD: Final = 0
+OLDEST: Final = 0
 
 
 class Commit(Struct, frozen=True, kw_only=True):
@@ -47,18 +47,20 @@ def iter_positions(commits: CommitSet) -> Iterator[int]:
 
 
 class CommitRange:
-    """The graph of the commits from a good to a bad commit, indexed by position.
+    """The graph of the commits between a good and a bad commit, indexed by position.
 
-    The ``ancestors`` and ``descendants`` of a commit include the commit itself. The good commit represents everything older.
-    ``behind`` holds the commits on branches that forked before the good commit and have not merged it.
+    The ``ancestors`` and ``descendants`` of a commit include the commit itself. The oldest commit represents everything older.
+    ``behind`` holds the commits on branches that forked before the oldest commit and have not merged it.
+    The oldest commit is the good one, unless the search is for a fix.
     """
 
-    def __init__(self, commits: Sequence[Commit]) -> None:
+    def __init__(self, commits: Sequence[Commit], *, seeks_fix: bool = False) -> None:
         self.commits = tuple(commits)
         self.position = {commit.id: position for position, commit in enumerate(commits)}
-        self.bad = len(commits) - 1
+        self.seeks_fix, self.newest = seeks_fix, len(commits) - 1
+        self.good, self.bad = (self.newest, OLDEST) if seeks_fix else (OLDEST, self.newest)
         self.all = to_commit_set(range(len(commits)))
-        self.parents = [[], *([self.position.get(one, GOOD) for one in commit.parents] or [GOOD] for commit in commits[1:])]
+        self.parents = [[], *([self.position.get(one, OLDEST) for one in commit.parents] or [OLDEST] for commit in commits[1:])]
         self.ancestors = [1 << position for position in range(len(commits))]
         self.descendants = self.ancestors.copy()
         edges = [(parent, child) for child, parents in enumerate(self.parents) for parent in parents]
@@ -66,16 +68,24 @@ class CommitRange:
             self.ancestors[child] |= self.ancestors[parent]
         for parent, child in reversed(edges):
             self.descendants[parent] |= self.descendants[child]
-        with_good = {commits[GOOD].id}
+        with_oldest = {commits[OLDEST].id}
         for commit in commits[1:]:
-            if with_good.intersection(commit.parents):
-                with_good.add(commit.id)
-        self.behind = self.all & ~to_commit_set(self.position[name] for name in with_good)
+            if with_oldest.intersection(commit.parents):
+                with_oldest.add(commit.id)
+        self.behind = self.all & ~to_commit_set(self.position[name] for name in with_oldest)
         self.reverted_by = {
             self.position[commit.reverts]: position
             for position, commit in enumerate(commits)
-            if self.position.get(commit.reverts, GOOD) != GOOD
+            if self.position.get(commit.reverts, OLDEST) != OLDEST
         }
+
+    def failing_if(self, answer: int) -> CommitSet:
+        """Return the commits that have the failure if ``answer`` is the commit that the search is for."""
+        return self.all & ~self.descendants[answer] if self.seeks_fix else self.descendants[answer]
+
+    def answers_that_fail(self, commit: int) -> CommitSet:
+        """Return the possible answers of the search under which a commit has the failure."""
+        return self.all & ~self.ancestors[commit] if self.seeks_fix else self.ancestors[commit]
 
     def contains(self, commit: int, ancestor: int) -> bool:
         """Return whether one commit contains another: it is that ``ancestor`` or descends from it.
@@ -94,9 +104,9 @@ class CommitRange:
     def find_merge_commit(self, commit: int) -> int | None:
         """Return the position of the merge commit that brought a commit from a branch into the first-parent history.
 
-        That is the history of the range's newest (bad) commit. Return None if the commit was made directly on it.
+        That is the history of the range's newest commit. Return None if the commit was made directly on it.
         """
-        mainline = self.bad
+        mainline = self.newest
         while self.contains(self.parents[mainline][0], commit):
             mainline = self.parents[mainline][0]
         return None if mainline == commit else mainline

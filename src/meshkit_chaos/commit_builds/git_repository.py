@@ -58,22 +58,23 @@ class SourceRepository:
         return self._read_log("--max-count=1", process.stdout.decode().strip())[0]
 
     def load_range(self, good: Commit, bad: Commit) -> CommitRange:
-        """Return the range of commits from ``good`` to ``bad``.
+        """Return the range of commits between ``good`` and ``bad``, either of which may be the older one.
 
-        Raises UsageError if they are equal, if ``good`` is not an ancestor of ``bad``, or if the range is too long.
+        Raises UsageError if they are equal, if neither is an ancestor of the other, or if the range is too long.
         """
         if good == bad:
             raise UsageError(f"the good and the bad commit are both {good.short}", hint="pass an older commit with --good")
-        if (fork := self.merge_base(good, bad)) != good.id:
-            hint = "swap --good and --bad" if fork == bad.id else f"use their common ancestor: --good {fork[:10]}"
+        if (fork := self.merge_base(good, bad)) not in (good.id, bad.id):
+            hint = f"use their common ancestor: --good {fork[:10]}"
             raise UsageError(f"the good commit {good.short} is not an ancestor of the bad commit {bad.short}", hint=hint)
-        commits = self._read_log("--topo-order", "--reverse", f"--max-count={MAX_COMMITS + 1}", f"{good.id}..{bad.id}")
+        old, new = (good, bad) if fork == good.id else (bad, good)
+        commits = self._read_log("--topo-order", "--reverse", f"--max-count={MAX_COMMITS + 1}", f"{old.id}..{new.id}")
         if len(commits) > MAX_COMMITS:
             raise UsageError(
                 f"there are more than {MAX_COMMITS} commits between the good and the bad commit",
-                hint="pass a newer commit with --good",
+                hint=f"pass a newer commit with {'--good' if old == good else '--bad'}",
             )
-        return CommitRange([good, *commits])
+        return CommitRange([old, *commits], seeks_fix=old == bad)
 
     def commits_touching(self, old: Commit, new: Commit, paths: Sequence[Path]) -> list[Commit]:
         """Return the commits after ``old`` and up to ``new`` that change any of the paths, oldest first."""
@@ -87,6 +88,16 @@ class SourceRepository:
         return self._git_output("diff", "--name-only", "--no-renames", "-z", self.merge_base(base, head), head.id, "--").split(
             "\0"
         )[:-1]
+
+    def differing_paths(self, old: Commit, new: Commit, *, only: str = "ADMT") -> list[str]:
+        """Return the paths that differ between two commits. ``only`` selects the kinds of change, as in ``--diff-filter``."""
+        options = ("-r", "-z", "--name-only", "--find-renames" if "R" in only else "--no-renames", f"--diff-filter={only}")
+        return self._git_output("diff-tree", *options, "--ignore-submodules=none", old.id, new.id, "--").split("\0")[:-1]
+
+    def has_source(self, path: Path, commit: Commit) -> bool:
+        """Return whether a path from the root is a commit's file or directory, or is in one of its submodules or links."""
+        entries = [self._git_output("ls-tree", commit.id, "--", str(one)) for one in (path, *path.parents[:-1])]
+        return bool(entries[0]) or any(entry.startswith(("160000", "120000")) for entry in entries)
 
     def relative_path(self, path: Path) -> Path | None:
         """Return a path relative to the repository root, or None if it lies outside the repository.

@@ -43,7 +43,7 @@ def find_ignored_paths(root: Path) -> list[Path]:
     if not git_output(root, "ls-files"):
         return []
     names = git_output(root, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory").split("\0")
-    return [root / name for name in names if name and not _is_skipped(root / name)]
+    return [root / name for name in names if name and not is_skipped(root / name)]
 
 
 def list_content(root: Path, *, without: Collection[Path] = ()) -> list[Entry]:
@@ -62,7 +62,8 @@ def list_content(root: Path, *, without: Collection[Path] = ()) -> list[Entry]:
     return entries
 
 
-def _is_skipped(path: Path) -> bool:
+def is_skipped(path: Path) -> bool:
+    """Return whether a path holds git's data, a cache or this tool's output, which are never part of a build."""
     if path.name in _SKIPPED_NAMES:
         return True
     return path.is_dir() and (path.name in _OUTPUT_NAMES or any((path / marker).exists() for marker in _OUTPUT_MARKERS))
@@ -76,7 +77,7 @@ class _Walker:
     def walk(self, directory: Path, prefix: Path, roots: Mapping[Path, Path]) -> Iterator[Entry]:
         """Yield the entries below a directory. ``roots`` maps the real directories that the build includes to their names."""
         for path in sorted(directory.iterdir()):
-            if path not in self.without and not _is_skipped(path):
+            if path not in self.without and not is_skipped(path):
                 yield from self._visit(path, prefix / path.name, roots)
 
     def _visit(self, path: Path, name: Path, roots: Mapping[Path, Path]) -> Iterator[Entry]:

@@ -86,6 +86,21 @@ class DeploymentReview:
     notes: Sequence[str] = ()
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProjectSources:
+    """The local files of a system, besides those that its environment file passes to commands.
+
+    The images of ``built_members`` are built from ``contexts`` and ``dockerfiles``, with the arguments in ``build_settings``.
+    ``inputs`` are read at deployment.
+    """
+
+    contexts: Sequence[Path] = ()
+    dockerfiles: Sequence[Path] = ()
+    build_settings: str = ""
+    built_members: Sequence[str] = ()
+    inputs: Sequence[Path] = ()
+
+
 class Driver:
     """The base class for the driver of an environment kind, which creates, reopens and cleans up its environments.
 
@@ -190,6 +205,25 @@ class Driver:
     def review_deployment(self, plans: Sequence[Plan]) -> DeploymentReview:
         """Examine the system's own files and surroundings for the ``plan`` command. ``plans`` has at least one plan."""
         return DeploymentReview()
+
+    def find_sources(self, description: EnvironmentDescription) -> ProjectSources:
+        """Return the files that the system's own configuration refers to. Raises CannotRun."""
+        return ProjectSources()
+
+    def build_images(self, description: EnvironmentDescription, relocate: Callable[[str], str]) -> dict[str, str]:
+        """Build the system's images from relocated source paths, and return the value for ``with_images``.
+
+        Raises EnvironmentProblem if a build fails.
+        """
+        return {}
+
+    def has_images(self, images: Mapping[str, str]) -> bool:
+        """Return whether the images of an earlier ``build_images`` still exist. Raises CannotRun."""
+        return True
+
+    def with_images(self, description: EnvironmentDescription, images: Mapping[str, str]) -> EnvironmentDescription:
+        """Return the description of the system with these images in place of the ones that it would build."""
+        return description
 
     def find_missing_programs(self, state: EnvironmentState) -> tuple[str, ...]:
         """Return the programs that this machine lacks to revert faults in a registered environment."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, suppress
 from pathlib import Path
 from typing import Final, TypeVar
@@ -13,6 +13,7 @@ from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import command_allowlist
+from meshkit_chaos.environments.kinds.compose.commit_images import build_relocated_images, find_sources
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S
@@ -37,7 +38,13 @@ from meshkit_chaos.environments.kinds.compose.project_command_runner import Comp
 from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
 from meshkit_chaos.environments.kinds.compose.restart_risks import describe_existing_data, find_restart_risks
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
-from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
+from meshkit_chaos.environments.kinds.driver import (
+    DeploymentReview,
+    Driver,
+    EnvironmentRequest,
+    ProjectSources,
+    StandingEnvironment,
+)
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
@@ -117,6 +124,32 @@ class ComposeDriver(Driver):
 
     def review_deployment(self, plans: Sequence[Plan]) -> DeploymentReview:
         return asyncio.run(_review(plans))
+
+    def find_sources(self, description: EnvironmentDescription) -> ProjectSources:
+        async def find() -> ProjectSources:
+            return find_sources(description, await ComposeProject(_dry_run_state(description, {}), dry_run=True).read_files())
+
+        return _run_preflight(find())
+
+    def build_images(self, description: EnvironmentDescription, relocate: Callable[[str], str]) -> dict[str, str]:
+        async def build() -> dict[str, str]:
+            async with aclosing(DockerEngine(await detect_engine())) as engine:
+                return await build_relocated_images(
+                    ComposeProject(_dry_run_state(description, engine.variables)), engine, relocate
+                )
+
+        return asyncio.run(build())
+
+    def has_images(self, images: Mapping[str, str]) -> bool:
+        async def look_up() -> bool:
+            async with aclosing(DockerEngine(await detect_engine())) as engine:
+                return None not in [await engine.get(f"/images/{image}/json") for image in images.values()]
+
+        return not images or _run_preflight(look_up())
+
+    def with_images(self, description: EnvironmentDescription, images: Mapping[str, str]) -> EnvironmentDescription:
+        settings = structs.replace(compose_settings_of(description), built_images=dict(images))
+        return structs.replace(description, settings=settings.to_recorded_data())
 
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
         """Check that every member has a container in an existing Compose project, and save the environment's state."""

@@ -86,7 +86,11 @@ class ComposeProject:
             *(f"--file={self._folder / file}" for file in self._settings.files),
             *(f"--profile={profile}" for profile in self._settings.profiles),
         )
-        return await self.read_config(options)
+        model = await self.read_config(options)
+        for name, image in self._settings.built_images.items():
+            model["services"][name].pop("build", None)
+            model["services"][name] |= {"image": image, "pull_policy": "never"}
+        return model
 
     async def read_config(self, options: tuple[str, ...]) -> ComposeModel:
         model: ComposeModel = json.loads(await self._run(options, ("config", "--format=json")))
@@ -99,7 +103,7 @@ class ComposeProject:
         built = {service["image"] for service in model["services"].values() if "build" in service}
         if built:
             report(f"building {', '.join(sorted(built))}")
-            await self._run_with_model(model, "build", within_s=IMAGE_TIMEOUT_S)
+            await self.build(model)
         for name, service in model["services"].items():
             image, policy = service.get("image"), service.get("pull_policy")
             if image is None or image in built or policy == "never":
@@ -107,6 +111,9 @@ class ComposeProject:
             if policy == "always" or await engine.get(f"/images/{image}/json") is None:
                 report(f"pulling {image}")
                 await self._run_with_model(model, "pull", "--quiet", name, within_s=IMAGE_TIMEOUT_S)
+
+    async def build(self, model: ComposeModel) -> None:
+        await self._run_with_model(model | {"name": _BUILD_PROJECT}, "build", within_s=IMAGE_TIMEOUT_S)
 
     async def up(self, model: ComposeModel, *, only: str = "") -> None:
         """Run ``compose up`` for all services of the run's project in ``depends_on`` order, or ``only`` for one service."""

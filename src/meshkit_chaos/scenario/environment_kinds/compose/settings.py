@@ -22,6 +22,7 @@ class ComposeSettings(Struct, frozen=True, kw_only=True):
     descriptions. ``services`` holds the Compose service of each dependency or client that has another name, and for a one-off
     client with a command, the container that runs the command. ``shared`` lists the paths and volumes that a run must not copy.
     ``fixed_stop_timeout`` is true if the file sets ``stop_within``, which then overrides ``stop_grace_period``.
+    ``built_images`` holds the images that were built from a commit, by service. They replace the services' ``build``.
     """
 
     files: tuple[str, ...] = ()
@@ -35,8 +36,9 @@ class ComposeSettings(Struct, frozen=True, kw_only=True):
     services: dict[str, str] = {}
     shared: tuple[str, ...] = ()
     fixed_stop_timeout: bool = False
+    built_images: dict[str, str] = {}
 
     def to_recorded_data(self) -> dict[str, Any]:
         """Return the settings as plain data. Newer keys are omitted unless set, so that older runs stay comparable."""
-        newer = {"services", "shared", "fixed_stop_timeout"}
+        newer = {"services", "shared", "fixed_stop_timeout", "built_images"}
         return {key: value for key, value in to_plain_data(self).items() if value or key not in newer}

@@ -1,0 +1,73 @@
+"""Builds a Compose project's images from another checkout, and finds the other files that its containers read."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
+from meshkit_chaos.environments.kinds.compose.project_isolation import map_members_to_services
+from meshkit_chaos.environments.kinds.driver import ProjectSources
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
+
+IMAGE_REPOSITORY: Final = "meshkit-chaos-commit"
+"""The name under which the images of commits are kept. Each tag is the image's id."""
+
+
+def find_sources(description: EnvironmentDescription, model: ComposeModel) -> ProjectSources:
+    """Return the local files that a project's images are built from, and those that its containers get in other ways."""
+    settings, folder = compose_settings_of(description), Path(description.path).parent.absolute()
+    builds = [service["build"] for service in model["services"].values() if "build" in service]
+    contexts = (path for build in builds for path in (build["context"], *(build.get("additional_contexts") or {}).values()))
+    built = _built_images(with_named_images(model, model["name"]))
+    services = map_members_to_services(model, [member.name for member in description.members])
+    default_env_file = (folder / settings.files[0]).with_name(".env")
+    return ProjectSources(
+        contexts=[Path(path) for path in contexts if path.startswith("/")],
+        dockerfiles=[Path(build["context"], build.get("dockerfile", "Dockerfile")) for build in builds],
+        build_settings=json.dumps([sorted(built), builds], sort_keys=True, ensure_ascii=False),
+        built_members=[member for member, service in services.items() if service in built],
+        inputs=[*(folder / file for file in (*settings.files, *settings.env_files)), default_env_file, *_mounted_paths(model)],
+    )
+
+
+def _mounted_paths(model: ComposeModel) -> Iterator[Path]:
+    for service in model["services"].values():
+        yield from (Path(mount["source"]) for mount in service.get("volumes") or () if mount["type"] == "bind")
+    for section in ("configs", "secrets", "volumes"):
+        for entry in (model.get(section) or {}).values():
+            if path := entry.get("file") or (entry.get("driver_opts") or {}).get("device"):
+                yield Path(path)
+
+
+def _built_images(model: ComposeModel) -> dict[str, str]:
+    """Return the image of each service that builds one, or that uses the image of such a service."""
+    built = {service["image"] for service in model["services"].values() if "build" in service}
+    return {name: service["image"] for name, service in model["services"].items() if service.get("image") in built}
+
+
+async def build_relocated_images(
+    project: ComposeProject, engine: DockerEngine, relocate: Callable[[str], str]
+) -> dict[str, str]:
+    """Build the project's images from relocated paths, and return a lasting image name for each service."""
+    model = await project.read_files()
+    for build in (service["build"] for service in model["services"].values() if "build" in service):
+        build.update({key: relocate(build[key]) for key in ("context", "dockerfile") if key in build})
+        others = build.get("additional_contexts") or {}
+        others.update({name: relocate(path) for name, path in others.items()})
+    model = with_named_images(model, model["name"])
+    await project.build(model)
+    built, kept = _built_images(model), {}
+    for image in set(built.values()):
+        tag = (await engine.request("GET", f"/images/{image}/json")).json()["Id"].removeprefix("sha256:")
+        await engine.request("POST", f"/images/{image}/tag", repo=IMAGE_REPOSITORY, tag=tag)
+        if image.startswith("meshkit-chaos-"):
+            await engine.request("DELETE", f"/images/{image}")  # removes only the temporary name
+        kept[image] = f"{IMAGE_REPOSITORY}:{tag}"
+    return {service: kept[image] for service, image in built.items()}

@@ -1,0 +1,137 @@
+"""Tests for ``bisect`` and ``compare`` on a project of several Python files, in different layouts."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+from made_up_repository import MadeUpRepository
+
+from meshkit_chaos.bisect.single_commit_runner import CommitOptions, open_commit_runner
+from meshkit_chaos.cli.app import run
+
+pytestmark = pytest.mark.slow
+PROJECT = Path(__file__).with_name("python_project")
+MESH = (PROJECT / "chaos/mesh.yaml").read_text()
+FILE = ("--file", "chaos/chaos-scenarios.yaml")
+RULES, BROKEN = "app/restart_rules.py", "RECOVERS = False\n"
+
+
+@pytest.fixture
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> MadeUpRepository:
+    made = MadeUpRepository(tmp_path / "a project", like=PROJECT)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(made.home))
+    monkeypatch.chdir(made.folder)
+    return made
+
+
+def mesh(*, app: str = "path: ../app", more: str = "") -> dict[str, str]:
+    return {"chaos/mesh.yaml": MESH.replace("path: ../app", app) + more}
+
+
+def reading(path: str) -> dict[str, str]:
+    return mesh(more=f'env: {{SETTINGS: "${{environment.dir}}{path}"}}')
+
+
+def compare_last_commit(*, code: int) -> Any:
+    assert run(["compare", "HEAD~1", "HEAD", *FILE, "--for", "0s", "--allow-commands"]) == code
+    return json.loads(Path("chaos-compare/compare.json").read_text())
+
+
+def untrack_chaos_directory(project: MadeUpRepository) -> None:
+    project.git("rm", "-r", "--cached", "chaos")
+    project.git("commit", "--amend", "--no-edit")
+    project.git("tag", "--force", "good")
+
+
+@pytest.mark.parametrize(
+    ("before", "change", "named"),
+    [
+        (mesh(app="path: ../app/server.py"), {RULES: BROKEN}, RULES),
+        (reading(""), {"lib/a.py": "1"}, "lib/a.py"),
+        (reading("/${member.name}.ini"), {"chaos/node-1.ini": "1"}, "node-1.ini"),
+        (reading("/../conf"), {"conf/a": "1", RULES: BROKEN}, "conf/a are"),
+        (reading("/a.conf") | {"chaos/a.conf": "include ../b.conf"}, {"b.conf": "1"}, "b.conf"),
+        ({RULES: "from shared import RECOVERS"}, {"src/shared/__init__.py": BROKEN}, "shared"),
+        ({RULES: "open('CHECKOUT/data/a')"}, {"data/a": "1"}, "data/a"),
+        ({"a": ""}, {"requirements.txt": "raft==2"}, "requirements.txt"),
+        ({"a": ""}, mesh(more="env: {FAST: '1'}"), "starts the members"),
+        (mesh(more="  tool: {path: ../version.h, native: any}"), {"version.h": "1"}, "the binary tool"),
+    ],
+)
+def test_change_outside_the_build_gets_no_all_clear(
+    project: MadeUpRepository, before: dict[str, str], change: dict[str, str], named: str
+) -> None:
+    """The result names the change that the runs would not test."""
+    project.commit("Set up", {name: text.replace("CHECKOUT", str(project.folder)) for name, text in before.items()})
+    project.commit("Change", change)
+    assert any(named in note and "not compared" in note for note in compare_last_commit(code=2)["notes"])
+
+
+def test_bisect_does_not_clear_commits_that_it_cannot_test(project: MadeUpRepository) -> None:
+    """Equal builds are no answer if a configuration file changed."""
+    project.commit("Set up", reading("/a.conf"))
+    project.commit("Change", {"chaos/a.conf": "1"})
+    assert project.result("bisect", *FILE, "--good", "HEAD~1", code=2)["outcome"] == "not-compared"
+
+
+def test_change_that_members_cannot_read_needs_no_run(project: MadeUpRepository) -> None:
+    """Tests, documentation and comments in the environment file do not affect the members."""
+    project.commit("Set up", reading("/a.conf"))
+    comment = {name: f"{text}\n# a comment" for name, text in reading("/a.conf").items()}
+    project.commit("Change", {"README.md": "1", "tests/test_server.py": "1", **comment})
+    assert compare_last_commit(code=0)["differences"] == []
+
+
+def test_environment_that_uses_no_build_is_rejected(project: MadeUpRepository) -> None:
+    """Both commits would run the same file."""
+    project.edit("Use the path", "chaos/mesh.yaml", "${binary.app}", "${environment.dir}/../app")
+    assert "uses the binary app" in compare_last_commit(code=4)["notes"][0]
+
+
+@pytest.mark.parametrize("place", ["committed", "untracked", "beside"])
+def test_commit_older_than_its_build_script_is_built(project: MadeUpRepository, place: str) -> None:
+    """The old commit gets the newer scripts, but none of the newer source files."""
+    untrack_chaos_directory(project)
+    project.commit("Add a module", {"app/new.py": "", "tools/copy.sh": 'cp -r "$@"'})
+    files = mesh(app="path: out, build: [sh, pack.sh]") | {"chaos/pack.sh": "sh ../tools/copy.sh ../app out"}
+    if place == "beside":
+        files = mesh(app="path: ../a project/out, folder: ../a project, build: [sh, ../chaos/pack.sh]")
+        files["chaos/pack.sh"] = "cp -r app out"
+    for name, text in files.items():
+        Path(name).write_text(text)
+    if place == "committed":
+        project.git("add", "chaos")
+        project.git("commit", "--message", "Add chaos tests")
+    file = Path(shutil.move("chaos", "..") if place == "beside" else "chaos", "chaos-scenarios.yaml")
+    options = CommitOptions(file=file, environment=None, source=Path(), variables={}, out=Path("o"), allow_commands=True)
+    source = options.repository()
+    with open_commit_runner(options, source, documents_of=source.commit("HEAD")) as runner:
+        built = Path("o/builds/sha256", runner.builds.require_build(source.commit("good")).digests["app"])
+    assert {path.name for path in built.iterdir()} == {"server.py", "restart_rules.py"}
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("seeks_fix", [False, True])
+def test_bisect_finds_a_planted_change_without_a_build_step(project: MadeUpRepository, seeks_fix: bool) -> None:
+    """The change is in an imported module, and is older than the chaos directory."""
+    untrack_chaos_directory(project)
+    old = project.commit("Start", {RULES: f"RECOVERS = {not seeks_fix}\n"})
+    project.commit("Version 1", {"app/version.txt": "1"})
+    planted = project.commit("Change the rules", {RULES: f"RECOVERS = {seeks_fix}\n"})
+    project.git("add", "chaos")
+    project.commit("Version 2", {"app/version.txt": "2"})
+    ends = ("--good", "HEAD", "--bad", old) if seeks_fix else ("--good", old)
+    assert [one["id"] for one in project.result("bisect", *FILE, *ends)["suspects"]] == [planted]
+
+
+def test_bisect_stops_at_a_build_that_never_starts(project: MadeUpRepository) -> None:
+    """The result and its page count the runs without a verdict, and give the member's own error."""
+    project.commit("Break the import", {RULES: ""})
+    result = project.result("bisect", *FILE, "--good", "good", code=2)
+    assert (result["runs"], result["runs_without_verdict"]) == (5, 5)
+    assert "ImportError" in result["most_common_problem"]
+    assert "5 of 5 runs had no verdict" in Path("chaos-bisect/bisect.html").read_text()
