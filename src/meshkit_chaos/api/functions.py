@@ -58,6 +58,7 @@ def run(
     out: StrPath | None = None,
     allow_commands: bool = False,
     allow_writes: bool = False,
+    allow_upgrade: bool = False,
     allow_cordon: bool = False,
     wait: str = "0s",
     history: StrPath | None = None,
@@ -77,6 +78,7 @@ def run(
     _check_type("environment", environment, Environment | str | os.PathLike | None, "a path, an id or a started Environment")
     _check_type("allow_commands", allow_commands, bool, "True or False")
     _check_type("allow_writes", allow_writes, bool, "True or False")
+    _check_type("allow_upgrade", allow_upgrade, bool, "True or False")
     _check_type("allow_cordon", allow_cordon, bool, "True or False")
     _check_range("seed", seed, 0, MAX_SEED)
     _check_range("repeat", repeat, 1, MAX_REPEAT)
@@ -86,6 +88,7 @@ def run(
         variables=_stringify_values(variables),
         allow_commands=allow_commands,
         allow_writes=allow_writes,
+        allow_upgrade=allow_upgrade,
         allow_cordon=allow_cordon,
         wait=_parse_duration_argument("wait", wait),
         history=_resolve_history_location(history),

@@ -78,6 +78,13 @@ ALLOW_CORDON = click.option(
     show_envvar=True,
     help="Allow drain-node and zone-outage to cordon Kubernetes nodes, which affects the scheduling of other workloads too.",
 )
+ALLOW_UPGRADE = click.option(
+    "--allow-upgrade",
+    is_flag=True,
+    envvar="MESHKIT_CHAOS_ALLOW_UPGRADE",
+    show_envvar=True,
+    help="Allow the upgrade fault on a system that is already running. An upgrade may be irreversible.",
+)
 FORMAT = click.option(
     "--format", "form", type=click.Choice(["text", "json"]), default="text", show_default=True, help="The output format."
 )

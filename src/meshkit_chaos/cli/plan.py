@@ -13,6 +13,8 @@ from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.dry_run_input_loader import load_for_plan
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
+from meshkit_chaos.plan.upgrade_steps import UPGRADE_RISK, has_upgrade, require_upgrade_permission
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 
 EXIT_CANNOT_RUN: Final = 2
 
@@ -59,6 +61,10 @@ def plan_command(
     notes = list(review.notes)
     if cordoning := find_cordoning_scenarios(plan.scenario for plan in plans):
         notes.append(f"--allow-cordon is needed to run {', '.join(cordoning)}: {CORDON_RISK}")
+    upgrading = [plan.scenario for plan in plans if has_upgrade(plan.scenario)]
+    if upgrading and (is_up or not is_deployed(described)):
+        require_upgrade_permission(upgrading, described, allowed=True)
+        notes.append(f"--allow-upgrade is needed to run {', '.join(one.id for one in upgrading)}: {UPGRADE_RISK}")
     for warning in warnings:
         logger.warning(f"warning: {warning}")
     if form == "json":

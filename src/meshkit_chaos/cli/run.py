@@ -11,6 +11,7 @@ from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
     ALLOW_CORDON,
+    ALLOW_UPGRADE,
     ALLOW_WRITES,
     BUILT,
     ENVIRONMENT,
@@ -88,6 +89,7 @@ from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, RunOpt
 @BUILT
 @ALLOW
 @ALLOW_WRITES
+@ALLOW_UPGRADE
 @ALLOW_CORDON
 @FORMAT
 def run_command(
@@ -111,6 +113,7 @@ def run_command(
     built: Path | None,
     allow: bool,
     allow_writes: bool,
+    allow_upgrade: bool,
     allow_cordon: bool,
     form: str,
 ) -> int:
@@ -126,6 +129,7 @@ def run_command(
         variables=parse_key_values(given, option="--var"),
         allow_commands=allow,
         allow_writes=allow_writes,
+        allow_upgrade=allow_upgrade,
         allow_cordon=allow_cordon,
         built=built,
         wait=parse_duration_option(wait, option="--wait"),

@@ -12,6 +12,7 @@ from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
     ALLOW_CORDON,
+    ALLOW_UPGRADE,
     ALLOW_WRITES,
     FORMAT,
     VARS,
@@ -79,6 +80,7 @@ FOUND, NOT_SURE, DIRTY = 0, 2, 3
 @HISTORY
 @ALLOW
 @ALLOW_WRITES
+@ALLOW_UPGRADE
 @ALLOW_CORDON
 @FORMAT
 def shrink_command(
@@ -96,6 +98,7 @@ def shrink_command(
     history: str,
     allow: bool,
     allow_writes: bool,
+    allow_upgrade: bool,
     allow_cordon: bool,
     form: str,
 ) -> int:
@@ -117,6 +120,7 @@ def shrink_command(
         variables=parse_key_values(given, option="--var"),
         allow_commands=allow,
         allow_writes=allow_writes,
+        allow_upgrade=allow_upgrade,
         allow_cordon=allow_cordon,
         history=history,
         error_rate=error,

@@ -14,6 +14,7 @@ from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
     ALLOW_CORDON,
+    ALLOW_UPGRADE,
     ALLOW_WRITES,
     ENVIRONMENT,
     FILE,
@@ -59,6 +60,7 @@ _MAX_RUNS: Final = 1000
 @HISTORY
 @ALLOW
 @ALLOW_WRITES
+@ALLOW_UPGRADE
 @ALLOW_CORDON
 @FORMAT
 def worst_command(
@@ -74,6 +76,7 @@ def worst_command(
     history: str,
     allow: bool,
     allow_writes: bool,
+    allow_upgrade: bool,
     allow_cordon: bool,
     form: str,
 ) -> int:
@@ -97,6 +100,7 @@ def worst_command(
         variables=variables,
         allow_commands=allow,
         allow_writes=allow_writes,
+        allow_upgrade=allow_upgrade,
         allow_cordon=allow_cordon,
         history=history,
     )

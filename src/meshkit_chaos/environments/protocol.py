@@ -373,3 +373,32 @@ class BehindGateway(Protocol):
     async def ping_gateway(self) -> None:
         """Check that the server through which members are reached responds. Raises EnvironmentProblem if it does not."""
         ...
+
+
+class MemberVersions(Protocol):
+    """Knows the versions of an environment's members, also without a run's journal."""
+
+    async def describe_new_version(self, old: MemberUp) -> MemberUp:
+        """Return a member as it is expected to run in the new version. Its digest is empty while that is unknown."""
+        ...
+
+    async def find_upgraded_members(self) -> tuple[str, ...]:
+        """Return the members that a run has moved to the new version, including those that are down."""
+        ...
+
+    async def finish(self) -> None:
+        """End an upgrade, so that each member keeps its current version. Raises EnvironmentProblem."""
+        ...
+
+
+@runtime_checkable
+class ChangesVersions(Protocol):
+    """An environment that supports the action ``SelectVersion``."""
+
+    @property
+    def member_versions(self) -> MemberVersions: ...
+
+    @property
+    def old_release(self) -> str:
+        """The git tag that the old version came from, or an empty string."""
+        ...

@@ -33,6 +33,7 @@ from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_
 from meshkit_chaos.logs import logger
 from meshkit_chaos.network.member_http_clients import require_usable_certificates
 from meshkit_chaos.plan import Plan
+from meshkit_chaos.plan.upgrade_steps import require_upgrade_permission
 from meshkit_chaos.run.rollback_after_crash import (
     describe_leftovers,
     is_cleaned_up,
@@ -56,13 +57,21 @@ class PersistentRunTarget:
     Faults are rolled back, and nothing is torn down.
     """
 
-    def __init__(self, environment_id: str, observers: RunObservers, *, wait: Duration, allow_writes: bool = False) -> None:
+    def __init__(
+        self,
+        environment_id: str,
+        observers: RunObservers,
+        *,
+        wait: Duration,
+        allow_writes: bool = False,
+        allow_upgrade: bool = False,
+    ) -> None:
         """Lock the running environment, waiting up to ``wait`` for it. Raises EnvironmentDirty if it needs recovery."""
         self._id = environment_id
         self._folder = environment_folder(environment_id)
         self._observers = observers
         self._wait = wait
-        self._allow_writes = allow_writes
+        self._allow_writes, self._allow_upgrade = allow_writes, allow_upgrade
         self._allowed_commands: Allowlist = NO_COMMANDS
         self._watchdog_cleanup = NO_FOLLOW_UP
         self._lease = _lock_environment(self._folder, wait)  # lock first, or another process could stop or redeploy it
@@ -100,6 +109,7 @@ class PersistentRunTarget:
         The environment's own commands were permitted when it was registered. Also raises CannotRun if a workload would write
         to a system that was not deployed here, unless that was allowed.
         """
+        require_upgrade_permission(scenarios, self.description, allowed=self._allow_upgrade)
         writing = [workload.name for scenario in scenarios for workload in scenario.workloads if workload.writes]
         if writing and not self._allow_writes and not is_deployed(self.description):
             raise CannotRun(

@@ -66,6 +66,7 @@ class TargetOptions:
     variables: dict[str, str] = field(default_factory=dict)
     allow_commands: bool = False
     allow_writes: bool = False
+    allow_upgrade: bool = False
     allow_cordon: bool = False
     built: Path | None = None
     wait: Duration = ZERO_DURATION
@@ -82,6 +83,7 @@ class TargetOptions:
             wait=self.wait,
             allow_commands=self.allow_commands,
             allow_writes=self.allow_writes,
+            allow_upgrade=self.allow_upgrade,
             built=self.built,
             is_selected=is_selected,
         )
@@ -96,6 +98,8 @@ class TargetOptions:
             yield "--allow-commands"
         if self.allow_writes:
             yield "--allow-writes"
+        if self.allow_upgrade:
+            yield "--allow-upgrade"
         if self.allow_cordon:
             yield "--allow-cordon"
 
@@ -274,6 +278,7 @@ def open_run_target(
     wait: Duration,
     allow_commands: bool = False,
     allow_writes: bool = False,
+    allow_upgrade: bool = False,
     built: Path | None = None,
     is_selected: ScenarioFilter | None = None,
 ) -> tuple[RunTarget, ScenarioFile]:
@@ -292,7 +297,9 @@ def open_run_target(
         if built is not None:
             hint = f"pass --built to the `env up` command that starts {environment}"
             raise UsageError("--built cannot change the binaries of an environment that is already running", hint=hint)
-        run_target = PersistentRunTarget(environment, observers, wait=wait, allow_writes=allow_writes)
+        run_target = PersistentRunTarget(
+            environment, observers, wait=wait, allow_writes=allow_writes, allow_upgrade=allow_upgrade
+        )
         try:
             _require_same_variables(environment, run_target.description, variables)
             return run_target, load_scenarios_for(file, run_target.description, is_selected)
@@ -305,7 +312,9 @@ def open_run_target(
         return SimulatedRunTarget(description, variables, observers), scenarios
     if not is_deployed(description):
         state = attach_environment(description, variables, allow_commands=allow_commands, wait=wait)
-        return PersistentRunTarget(state.id, observers, wait=wait, allow_writes=allow_writes), scenarios
+        return PersistentRunTarget(
+            state.id, observers, wait=wait, allow_writes=allow_writes, allow_upgrade=allow_upgrade
+        ), scenarios
     build_error = None
     try:
         description = pin_built_binaries(description, built)

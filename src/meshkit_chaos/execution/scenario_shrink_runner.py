@@ -51,6 +51,7 @@ class ShrinkOptions:
     variables: dict[str, str]
     allow_commands: bool
     allow_writes: bool = False
+    allow_upgrade: bool = False
     allow_cordon: bool = False
     history: str
     error_rate: float
@@ -183,6 +184,7 @@ def _open_target(file: Path, environment: str, variables: dict[str, str], option
         wait=Duration(0),
         allow_commands=options.allow_commands,
         allow_writes=options.allow_writes,
+        allow_upgrade=options.allow_upgrade,
     )[0]
 
 

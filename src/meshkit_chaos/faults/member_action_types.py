@@ -14,7 +14,11 @@ from meshkit_chaos.faults.link_impairment_spec import LinkPolicy, PacketCounts
 from meshkit_chaos.faults.member_impairment_types import CONDITION_NAMES, Condition, ConditionName, Reading, condition_name
 from meshkit_chaos.slo.quantities import Duration
 
-LeverName = Literal["kill", "stop", "start", "pause", "resume", "shape", "unshape", "leave", "join", "lift"] | ConditionName
+LeverName = (
+    Literal["kill", "stop", "start", "pause", "resume", "shape", "unshape", "leave", "join", "lift", "select-version"]
+    | ConditionName
+)
+Version = Literal["old", "new"]
 
 
 class Kill(Struct, frozen=True, tag_field="lever", tag="kill"):
@@ -95,6 +99,13 @@ class Join(Struct, frozen=True, tag_field="lever", tag="join"):
     member: str
 
 
+class SelectVersion(Struct, frozen=True, tag_field="lever", tag="select-version"):
+    """Choose the version that the member runs from its next start on. The running process is not affected."""
+
+    member: str
+    version: Version
+
+
 class Impose(Struct, frozen=True, kw_only=True, tag_field="lever", tag="impose"):
     """Apply a condition, such as a CPU limit or a full disk, to the member until it is removed. The condition stays in effect
     if the member restarts.
@@ -123,7 +134,7 @@ class Lift(Struct, frozen=True, kw_only=True, tag_field="lever", tag="lift"):
     named: str = ""
 
 
-LeverCall = Kill | Stop | Start | Pause | Resume | Shape | Unshape | Leave | Join | Impose | Lift
+LeverCall = Kill | Stop | Start | Pause | Resume | Shape | Unshape | Leave | Join | Impose | Lift | SelectVersion
 
 
 _NAMES: Final[dict[type[LeverCall], LeverName]] = {
@@ -145,11 +156,13 @@ def lever_name(call: LeverCall) -> LeverName:
 
     A call that applies a resource limit or other condition has that condition's name, such as ``limit-cpu``.
     """
+    if isinstance(call, SelectVersion):
+        return "select-version"
     return condition_name(call.condition) if isinstance(call, Impose) else _NAMES[type(call)]
 
 
 LEVER_NAMES: Final[tuple[LeverName, ...]] = (*_NAMES.values(), *CONDITION_NAMES, "drain-node")
-"""The names of all actions."""
+"""The names of all actions that an environment can list. ``select-version`` depends on its ``upgrade`` key instead."""
 FIRST_LEVERS: Final = tuple(name for name in _NAMES.values() if name != "lift")
 """The names of the actions that neither apply nor remove a condition."""
 

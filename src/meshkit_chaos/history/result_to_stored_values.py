@@ -23,6 +23,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, 
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.run_journal.tested_build import members_under_test
 from meshkit_chaos.slo import Duration
 
 
@@ -232,8 +233,7 @@ A field at its default is left out of the digest, so that stored digests stay va
 
 def deployed_executables(record: Record) -> tuple[BinaryFacts, ...]:
     """Return the environment's binaries as verified at deployment, each once, sorted by name."""
-    deployed = record.last(ev.DeployDone)
-    members = deployed[1].members if deployed is not None else ()
+    members = members_under_test(record) or ()
     found = {member.executable.name: member.executable for member in members if member.executable is not None}
     return tuple(found[name] for name in sorted(found))
 

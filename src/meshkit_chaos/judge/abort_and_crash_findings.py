@@ -172,5 +172,5 @@ def judge_problems(record: Record) -> Iterator[Finding]:
             verdict="inconclusive",
             sentence=f"{event.where}: {event.message}",
             evidence=(entry.seq,),
-            informational=not disturbed or event.outside_at is UNSET,
+            informational=not event.rules_out_pass and (not disturbed or event.outside_at is UNSET),
         )

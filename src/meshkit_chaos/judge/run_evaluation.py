@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.judge.abort_and_crash_findings import judge_deaths, judge_outcome, judge_problems, judge_steps, outcome_of
@@ -32,6 +32,7 @@ from meshkit_chaos.judge.unevaluated_outage_hint import account_for_unevaluated_
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, FindingAbout, Verdict, worst_verdict
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.tested_build import members_under_test
 from meshkit_chaos.scenario.model import Scenario
 
 FindingSource = Callable[[], Iterable[Finding]]
@@ -48,6 +49,7 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
         return _unreadable_verdict(record, scenario)
     recorded = started.plan.scenario
     chosen = scenario or recorded
+    versions = record.last(ev.VersionsIdentified)
     findings = _add_machine_finding(record, _collect_findings(record, chosen))
     return Verdict(
         run=started.run,
@@ -68,6 +70,7 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
         binaries=_binary_digests(record),
         seed=started.plan.seed,
         tool=started.tool,
+        upgraded_from={one.name: one.binary_digest for one in versions[1].old} if versions else UNSET,
         journal_digest=record.digest,
         variables=started.plan.environment.vars,
         given=started.plan.environment.given,
@@ -232,10 +235,9 @@ def _run_guarded(name: str, about: FindingAbout, check: FindingSource) -> list[F
 
 
 def _binary_digests(record: Record) -> dict[str, str]:
-    """Return the digest of each member's binary, as deployed or as seen before the first fault."""
-    deployed = record.last(ev.DeployDone)
-    if deployed is not None:
-        return {member.name: member.binary_digest for member in deployed[1].members}
+    """Return the digest of each member's binary in the build under test, or as seen before the first fault."""
+    if (members := members_under_test(record)) is not None:
+        return {member.name: member.binary_digest for member in members}
     fingerprint = record.first(ev.FingerprintTaken)
     states = fingerprint[1].members if fingerprint is not None else {}
     return {name: state.binary_digest for name, state in states.items() if name != UNLISTED}

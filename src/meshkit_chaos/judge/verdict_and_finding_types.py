@@ -114,7 +114,8 @@ class Verdict(Struct, frozen=True, kw_only=True):
     history. ``variables``: the environment's variables; ``given`` names those set by ``--var``. ``moment``: the planned
     injection offset of the first fault, within a window of ``spread``, both in nanoseconds; None if every run injects right
     after the baseline. ``aimed``: the user chose that offset. ``control``: this is a control run without faults, which does not
-    count towards the scenario's verdict.
+    count towards the scenario's verdict. ``upgraded_from``: each member's digest in the old version of an upgrade;
+    ``binaries`` then has the new version.
     """
 
     schema: int = 1
@@ -143,6 +144,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
     spread: int | None = None
     aimed: bool = False
     control: bool = False
+    upgraded_from: dict[str, str] | UnsetType = UNSET
 
 
 class Blame(Struct, frozen=True, kw_only=True):

@@ -20,6 +20,7 @@ from meshkit_chaos.plan.overlapping_faults import (
 )
 from meshkit_chaos.plan.step_compiler import compile_steps, fault_steps
 from meshkit_chaos.plan.target_selection import blast_limit, candidates_of, excluded_from_targets, names_in_parameters
+from meshkit_chaos.plan.upgrade_steps import find_upgrade_rejections
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual, kind_of
 from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
@@ -66,7 +67,7 @@ def find_plan_rejections(
     if (number := count_expanded_steps(scenario.steps)) > MAX_STEPS:
         return (*found, PlanRejection(reason=f"with all repetitions the run has {number} steps; expected at most {MAX_STEPS}"))
     nodes = compile_steps(scenario.steps, members=capabilities.members, seed=seed)
-    return (*found, *_check_graph(nodes, capabilities, limit))
+    return (*found, *_check_graph(nodes, capabilities, limit), *find_upgrade_rejections(nodes, environment))
 
 
 def _check_ready_probes(scenario: Scenario, environment: EnvironmentDescription) -> Iterable[PlanRejection]:
@@ -113,7 +114,7 @@ def _check_fault_steps(
             reason = f"{step.fault} drains nodes, which an environment of kind {environment.kind} does not have"
             hint = "use an environment of kind `kubernetes`, or the fault stop"
             yield PlanRejection(step=step.id, key="fault", reason=reason, hint=hint)
-        elif missing := sorted(fault.levers - capabilities.all_levers):
+        elif missing := sorted(fault.levers - capabilities.all_levers - {"select-version"}):
             reason = (
                 f"fault {step.fault} needs the actions {', '.join(missing)}, which this {environment.kind} environment does "
                 "not support"

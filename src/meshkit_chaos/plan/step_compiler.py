@@ -14,6 +14,7 @@ from typing import assert_never
 from msgspec import structs
 
 from meshkit_chaos.faults import CATALOGUE, Fault
+from meshkit_chaos.faults.upgrade import UPGRADE, target_version
 from meshkit_chaos.plan.graph_node_types import AdjustNode, HoldNode, InjectNode, Node, RevertNode, UntilNode
 from meshkit_chaos.plan.target_selection import candidates_of, choose_targets, requested_target_count
 from meshkit_chaos.scenario.model import (
@@ -51,7 +52,8 @@ def fault_steps(steps: Iterable[Step]) -> Iterable[FaultStep]:
 
 def compile_steps(steps: tuple[Step, ...], *, members: tuple[str, ...] = (), seed: int = 0) -> tuple[Node, ...]:
     """Compile nested steps into a graph of plan nodes. A fault with a hold becomes inject, hold and revert nodes."""
-    compiler = _StepCompiler(members=members, seed=seed)
+    named = {name for step in fault_steps(steps) if step.fault == UPGRADE.kind for name in step.target.names}
+    compiler = _StepCompiler(members=members, seed=seed, upgraded_by_name=named)
     compiler.add_steps(steps, (), "")
     return tuple(compiler.nodes)
 
@@ -82,6 +84,8 @@ class _StepCompiler:
 
     members: tuple[str, ...]
     seed: int
+    upgraded_by_name: set[str]
+    upgraded: set[str] = field(default_factory=set)
     nodes: list[Node] = field(default_factory=list)
 
     def add_steps(self, steps: tuple[Step, ...], after: Predecessors, suffix: str) -> Predecessors:
@@ -146,12 +150,30 @@ class _StepCompiler:
     def _rolling_order(self, step: FaultStep) -> tuple[str, ...]:
         """Return the members that a fault targets one at a time, chosen and ordered by the seed."""
         candidates = candidates_of(step.target, members=self.members, roles={})
-        chosen = choose_targets(
-            candidates, count=requested_target_count(step.target, len(candidates)), seed=self.seed, node=step.id
-        )
+        if step.fault == UPGRADE.kind:
+            chosen = self._choose_upgrade_targets(step, candidates)
+        else:
+            count = requested_target_count(step.target, len(candidates))
+            chosen = choose_targets(candidates, count=count, seed=self.seed, node=step.id)
         return tuple(
             sorted(chosen, key=lambda member: hashlib.sha256(f"{self.seed}/{step.id}/{member}/turn".encode()).digest())
         )
+
+    def _choose_upgrade_targets(self, step: FaultStep, candidates: tuple[str, ...]) -> tuple[str, ...]:
+        """Choose among the members that run the other version, and leave those that a step names until last.
+
+        If too few are left, all candidates are returned, so that the feasibility check finds one that cannot move.
+        """
+        movable = tuple(one for one in candidates if (one in self.upgraded) == (target_version(step.parameters) == "old"))
+        count = requested_target_count(step.target, len(movable))
+        if not 0 < count <= len(movable):
+            return candidates
+        chosen: tuple[str, ...] = ()
+        for named in (False, True):
+            group = tuple(one for one in movable if (one in self.upgraded_by_name) == named)
+            chosen += choose_targets(group, count=count - len(chosen), seed=self.seed, node=step.id)
+        self.upgraded.symmetric_difference_update(chosen)
+        return chosen
 
     def _add_injection(self, step: FaultStep, fault: Fault | None, name: str, after: Predecessors) -> Predecessors:
         """Add the plan nodes that inject one fault, ramp its intensity, keep it active and revert it. Return the last ids."""

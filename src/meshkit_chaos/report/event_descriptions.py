@@ -25,6 +25,7 @@ from meshkit_chaos.plan.graph_node_types import InjectNode, Plan
 from meshkit_chaos.report.shared_labels_and_formats import format_span
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.tested_build import describe_versions
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.text_formatting import format_count, format_duration, format_injection_offset
 
@@ -227,6 +228,7 @@ _STEP_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.PhaseEntered: lambda e: _PHASE_DESCRIPTIONS[e.phase],
     ev.DeployIntended: lambda e: EventDescription("deploy", f"member processes will carry the marker {e.marker}", "detail"),
     ev.DeployDone: _describe_deployment,
+    ev.VersionsIdentified: lambda e: EventDescription("versions", describe_versions(e)),
     ev.DeployFailed: lambda e: EventDescription("deploy", f"failed: {e.reason}", "alarm"),
     ev.PrerequisiteChecked: _describe_prerequisite,
     ev.SecretLeaked: lambda e: EventDescription("secret", f"the value of {e.secret} was found in {e.file}", "alarm"),

@@ -33,6 +33,7 @@ from meshkit_chaos.report.timeline_svg_charts import draw_interval_bar
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.executable_info import is_simulated
+from meshkit_chaos.run_journal.tested_build import describe_versions, members_under_test
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 from meshkit_chaos.text_formatting import format_count
 
@@ -377,14 +378,15 @@ def _build_run_facts(run: RunReport) -> tuple[tuple[str, str], ...]:
     facts += [
         (f"binary of {members}", binaries.get(digest, digest)) for digest, members in _group_members_by_digest(verdict.binaries)
     ]
+    if versions := run.record.last(ev.VersionsIdentified):
+        facts.append(("upgrade", describe_versions(versions[1])))
     facts += [("journal digest", verdict.journal_digest or run.record.digest or "not recorded")]
     return tuple((key, one_line(value)) for key, value in facts if value)
 
 
 def _describe_executables(run: RunReport) -> dict[str, str]:
     """Return a description of each verified binary that a run deployed, by digest."""
-    deployed = run.record.last(ev.DeployDone)
-    members = deployed[1].members if deployed is not None else ()
+    members = members_under_test(run.record) or ()
     found = [member.executable for member in members if member.executable is not None]
     return {facts.digest: f"{facts.digest}, {summarise_binary(facts)}" for facts in found}
 

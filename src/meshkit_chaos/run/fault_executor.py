@@ -52,6 +52,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
 )
 from meshkit_chaos.run.member_restart_timing import StartTimeBounds, detect_start
 from meshkit_chaos.run.runner_stall_detection import StallDetector
+from meshkit_chaos.run.version_tracking import VersionTracker
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, kind_of
 from meshkit_chaos.scenario.model import STEP_TARGET, FaultStep, Target
@@ -100,6 +101,7 @@ class FaultExecutor:
         """The members that held each role when a fault first referred to it."""
         self.moved_members: set[str] = set()
         """The evicted members that are ready on another node, and that no fault can have taken down since."""
+        self.versions = VersionTracker(plan, environment, emit)
         self.stalls = StallDetector(clock)
         self._active = ActiveInjections(environment)
         self.failed_starts = FailedStarts(environment)
@@ -165,11 +167,12 @@ class FaultExecutor:
         until = self._clock.monotonic_ns() + within
         while True:
             try:
-                await self._observe()
+                states = await self._observe()
             except EnvironmentProblem as error:
                 missing = dict.fromkeys(proof.members, f"it could not be observed: {error.message}")
             else:  # an effect that another fault hides is confirmed later, or reported missing at the revert
                 missing = {name: one.no_effect for name, one in proof.members.items() if one.confirmed or not one.hidden}
+                missing |= self.versions.confirm(self._injections[injection_id].intent.calls, states)
             if not any(missing.values()) or self._clock.monotonic_ns() >= until:
                 break
             await asyncio.sleep(_EFFECT_POLL_INTERVAL_S)
@@ -181,6 +184,7 @@ class FaultExecutor:
                     await self.explain_exit(member)
             self._notify(do.InjectionResult(node, f"the fault {proof.fault.kind} did not take effect ({failed})"))
             return
+        await self.versions.update_record()
         self._unconfirmed.discard(injection_id)
         self._in_effect.add(injection_id)
         self._notify(do.InjectionResult(node, ""))
@@ -402,6 +406,7 @@ class FaultExecutor:
         except ValueError as error:
             raise EnvironmentProblem(f"{fault.kind} cannot target {', '.join(members)}: {error}") from None
         require_calls_on_targets(fault, aim, calls)
+        self.versions.begin(calls)
         groups = {**roles, STEP_TARGET: frozenset(members)}
         may_exit = {member for name in node.step.may_exit or () for member in groups.get(name, (name,))}
         intent = ev.FaultIntended(

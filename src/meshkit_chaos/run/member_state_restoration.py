@@ -22,6 +22,7 @@ from meshkit_chaos.environments.protocol import (
 )
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, lever_name
+from meshkit_chaos.faults.upgrade import UPGRADE
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops, find_crash_suspects
 from meshkit_chaos.run.fault_rollback_verification import (
     SETTING_DIFFERENCE,
@@ -35,6 +36,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
 )
 from meshkit_chaos.run.owner_changes import OwnerChanges
 from meshkit_chaos.run.process_stability import find_hit_processes, find_unstable_processes
+from meshkit_chaos.run.version_restoration import NOT_RESTORED, restore_first_version
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -76,6 +78,9 @@ class MemberRestorer:
         self._before = ignore_digests(before) if deployed and before is not None else before
         self._problems: dict[str, str] = {}
         self._has_ended_fault = False
+        verified = record.last(ev.EnvironmentVerified)
+        earlier = verified[1].differences if verified is not None and owner_changes is not None else ()
+        self._version_problems = tuple(one for one in earlier if one.startswith(NOT_RESTORED))
 
     async def restore(self) -> tuple[str, ...]:
         """Revert the run's faults, newest first, wait for late effects, and verify the members.
@@ -102,6 +107,7 @@ class MemberRestorer:
             )
             if (window.node in self._problems and self._overlaps_older(window)) or (starts and window.outstanding):
                 await self._revert(window.node, window.members, window.undo)
+        await self._restore_versions()
         await self._start_untargeted_members()
         await restore_sidecars(self._environment, self._before)
         await self._restart_unready_members()
@@ -111,9 +117,15 @@ class MemberRestorer:
         differences = await self.verify()
         return (*differences, *self._problems.values()) if differences else ()
 
+    async def _restore_versions(self) -> None:
+        """Undo an upgrade. Each failed attempt takes a member down, so only ``recover`` makes a second one."""
+        if not self._version_problems and any(window.fault == UPGRADE.kind for window in self._windows):
+            self._version_problems = await restore_first_version(self._environment, self._description)
+
     async def is_left_to_owner(self) -> bool:
         """Return whether an action was skipped because of a change after the run, and no other fault is active."""
-        changed = await self._find_changed_members() if self._skipped else None
+        gave_up = self._skipped or any(one.startswith(NOT_RESTORED) for one in self._version_problems)
+        changed = await self._find_changed_members() if gave_up else None
         return changed is not None and not any(
             state.layers or state.conditions or (name not in self._skipped and (state.paused or not state.up))
             for name, state in changed.items()
@@ -244,6 +256,7 @@ class MemberRestorer:
             applied = {window.node for window in self._windows if window.injected is not None}
             processes = find_hit_processes([one for _, one in self._record.of(ev.FaultIntended) if one.node in applied])
             differences = differences or tuple((await find_unstable_processes(self._environment, processes)).values())
+        differences = (*self._version_problems, *differences)
         self._record_event(ev.EnvironmentVerified(clean=not differences, differences=differences))
         return differences
 

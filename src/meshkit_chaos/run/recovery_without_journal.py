@@ -6,13 +6,14 @@ The original state of the members is unknown, so they are only required to be ru
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
-from meshkit_chaos.environments.protocol import CleansUpOtherRuns, HasHealthChecks
+from meshkit_chaos.environments.protocol import ChangesVersions, CleansUpOtherRuns, HasHealthChecks
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops
@@ -24,6 +25,7 @@ from meshkit_chaos.run.rollback_after_crash import (
     lease_for_recovery,
     mark_accepted,
 )
+from meshkit_chaos.run.version_restoration import restore_first_version
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo.probe import ReadyCheck
 
@@ -37,6 +39,8 @@ async def accept_current_state(folder: Path) -> RecoveryResult:
         environment = _open_existing(folder)
         try:
             problems = await describe_not_serving(environment, environment.state.description)
+            if not problems and isinstance(environment, ChangesVersions):
+                await environment.member_versions.finish()
         finally:
             await environment.close()
         if not problems:
@@ -59,13 +63,19 @@ async def recover_without_journal(folder: Path, run_folder: Path, *, known_dirty
                 if (known_dirty or result.acted) and not result.left:
                     looping = await describe_crash_loops(environment, (), restarted=environment.capabilities().members)
                     result = RecoveryResult(acted=result.acted, left=(*looping, _MANUAL_REPAIR_HINT) if looping else ())
-            else:
-                result = _check_deployed(await environment.observe(), folder, run_folder)
+            elif not (result := await _undo_upgrade(environment)).left:
+                result = replace(_check_deployed(await environment.observe(), folder, run_folder), acted=result.acted)
         finally:
             await environment.close()
         if not result.left:
             mark_accepted(folder)  # a journal that turns up later must not cause another rollback
         return result
+
+
+async def _undo_upgrade(environment: StandingEnvironment) -> RecoveryResult:
+    """Restore the first version of the members that a run has left upgraded."""
+    acted = isinstance(environment, ChangesVersions) and bool(await environment.member_versions.find_upgraded_members())
+    return RecoveryResult(acted=acted, left=await restore_first_version(environment, environment.state.description))
 
 
 def _open_existing(folder: Path) -> StandingEnvironment:
@@ -98,8 +108,10 @@ async def _recover_attached(environment: StandingEnvironment, *, known_dirty: bo
     """
     if still_active := await environment.quiesce():
         return RecoveryResult(acted=False, left=still_active)
+    if (upgrade := await _undo_upgrade(environment)).left:
+        return upgrade
     problems = await _find_problems(environment, check_health=known_dirty)
-    cleaned_up = isinstance(environment, CleansUpOtherRuns) and bool(environment.cleaned_up_after)
+    cleaned_up = upgrade.acted or (isinstance(environment, CleansUpOtherRuns) and bool(environment.cleaned_up_after))
     if not problems:
         return RecoveryResult(acted=cleaned_up)
     if not (known_dirty or cleaned_up):

@@ -39,6 +39,7 @@ from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, Sampl
 from meshkit_chaos.run.scenario_prerequisite_checks import check_prerequisites
 from meshkit_chaos.run.state_machine import State, expected_unavailable, step
 from meshkit_chaos.run.unexpected_exits import DeathDetector
+from meshkit_chaos.run.version_restoration import restore_first_version
 from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal
@@ -280,6 +281,7 @@ class Engine:
         )
         try:
             members = await self._environment.deploy()
+            await self._executor.versions.identify()
         except ChaosError as error:
             self.emit(ev.DeployFailed(reason=error.with_hint))
             return
@@ -357,6 +359,7 @@ class Engine:
 
     async def _take_fingerprint(self) -> None:
         """Record the state of all members before the first fault, and start detecting deaths."""
+        await self._executor.versions.identify()
         self._before = await self._environment.observe()
         self._deaths = DeathDetector(self._before)
         self.emit(ev.FingerprintTaken(when="before", members=self._before), sync=True)
@@ -374,7 +377,8 @@ class Engine:
         """Wait, up to the rollback's time limit, until the members and indicators are restored. Record the result."""
         if not self._state.abort and self._collector.started:
             await self._await_samples()
-        await self._executor.undo_late_effects(self._before)
+        await self._executor.versions.update_record()
+        await self._executor.undo_late_effects(self._executor.versions.expected_states(self._before))
         await self._start_exited_members()
         futile = self._state.deploys and self._state.left and self._executor.failed_starts.down  # the revert has waited already
         until = self._clock.monotonic_ns() + (0 if futile else self._plan.scenario.rollback.within.ns)
@@ -397,12 +401,27 @@ class Engine:
             after, differences = await self._compare_with_fingerprint()
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
+        if not self._state.deploys and self._executor.versions.has_moved_members:
+            differences = await self._restore_first_version(differences)
         if not (self._state.deploys or differences) and (self._executor.targeted_members or not self._state.abort):
             differences = unstable or await describe_crash_loops(self._environment, self._deaths.dead if self._deaths else ())
         if not self._state.deploys and not differences:
             await self._note_lasting_effects()
         self._verified_clean = not differences
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
+
+    async def _restore_first_version(self, differences: tuple[str, ...]) -> tuple[str, ...]:
+        """Undo the upgrade of a persistent system, which no objective may measure. Return how the members then differ."""
+        if differences and not self._state.abort:  # the restarts would hide them
+            self.emit(ev.ProblemNoted(where="upgrade", message="; ".join(differences), rules_out_pass=True))
+        await self._stop_measuring()
+        if problems := await restore_first_version(self._environment, self._plan.environment):
+            return (*problems, *(await compare_with_fingerprint(self._environment, self._before))[1])
+        self._executor.versions.note_restored()
+        until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
+        while (differences := (await self._compare_with_fingerprint())[1]) and self._clock.monotonic_ns() < until:  # noqa: ASYNC110  # the state is polled
+            await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
+        return differences
 
     async def _run_slow_checks(self, until: int) -> tuple[str, ...]:
         """Watch the processes that faults hit, and wait for health checks. Describe the processes that do not stay up."""
@@ -478,7 +497,8 @@ class Engine:
         """
         touched = self._executor.not_awaited if self._state.deploys else self._executor.targeted_members
         ready = self._plan.environment.readiness_check_of
-        return await compare_with_fingerprint(self._environment, self._before, ready=ready, touched=touched)
+        expected = self._executor.versions.expected_states(self._before)
+        return await compare_with_fingerprint(self._environment, expected, ready=ready, touched=touched)
 
     async def _await_verified_indicators(self, until: int) -> None:
         """Wait until the indicators in ``rollback.verify`` are good, or until the monotonic time ``until``."""

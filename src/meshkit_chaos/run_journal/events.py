@@ -109,6 +109,16 @@ class DeployDone(Event, frozen=True, kw_only=True, tag="deploy.done"):
     members: tuple[MemberUp, ...]
 
 
+class VersionsIdentified(Event, frozen=True, kw_only=True, tag="versions.identified"):
+    """The members in the ``old`` and the ``new`` version of an upgrade. A digest is empty until it is known, so the last of
+    these entries counts. ``release`` is the git tag of the old version, if it came from one.
+    """
+
+    old: tuple[MemberUp, ...]
+    new: tuple[MemberUp, ...]
+    release: str = ""
+
+
 class DeployFailed(Event, frozen=True, kw_only=True, tag="deploy.failed"):
     reason: str
 
@@ -425,6 +435,7 @@ class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     member or erase its data, or a kill was harsher than a crash, ``replaced_at`` is the time of that, and later
     failures are inconclusive. Both are set if the replacement may have hidden a failure.
     With ``ends_observation``, the run only waits for health checks from now on, and later samples are not evaluated.
+    With ``rules_out_pass``, the run is at best inconclusive.
     """
 
     where: str
@@ -433,6 +444,7 @@ class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     replaced_at: int | UnsetType = UNSET
     erased: bool | UnsetType = UNSET
     ends_observation: bool | UnsetType = UNSET
+    rules_out_pass: bool | UnsetType = UNSET
 
 
 STALL_CHECK_NS: Final = 100 * 10**6
@@ -477,6 +489,7 @@ AnyEvent = (
     | PhaseEntered
     | DeployIntended
     | DeployDone
+    | VersionsIdentified
     | DeployFailed
     | PrerequisiteChecked
     | SteadyStateChecked

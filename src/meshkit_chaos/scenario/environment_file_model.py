@@ -13,12 +13,13 @@ from __future__ import annotations
 
 from typing import Any, Literal, TypeVar, cast
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.json_codec import convert
 from meshkit_chaos.scenario.metrics_server_settings import ExternalMetrics, TlsFiles
 from meshkit_chaos.scenario.tls_certificate_settings import CertificateSettings
+from meshkit_chaos.scenario.upgrade_settings import UpgradeSettings
 from meshkit_chaos.slo import Check, Duration
 
 Settings = TypeVar("Settings", bound=Struct)
@@ -323,6 +324,7 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     dependencies: tuple[DependencyDescription, ...] = ()
     drain: DrainSettings | None = None
     settings: dict[str, Any] = {}
+    upgrade: UpgradeSettings | UnsetType = UNSET
 
     def settings_as(self, settings_type: type[Settings]) -> Settings:
         """Return the ``settings`` that are specific to this kind of environment, converted from plain data to a struct."""

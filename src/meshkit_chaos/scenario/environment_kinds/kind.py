@@ -79,6 +79,10 @@ class EnvironmentKind:
         """Return the conditions, such as CPU or memory limits, that this environment can apply to its members."""
         return ()
 
+    def version_keys(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        """Return the keys in which the two versions of an upgrade may differ, or nothing if members cannot be upgraded."""
+        return ()
+
     def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         """Return whether the environment can detect that a member's process was replaced."""
         return False

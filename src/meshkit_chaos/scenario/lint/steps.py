@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import assert_never
 
 from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.faults.upgrade import UPGRADE
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.lint.ramp_repeat_rolling_steps import lint_ramp, lint_repeat, lint_rolling_fault, lint_step_count
 from meshkit_chaos.scenario.model import (
@@ -62,7 +63,7 @@ class _RevertChecker:
 
     locations: dict[int, Location]
     fault_ids: list[str]
-    seen: set[str] = field(default_factory=set)
+    seen: dict[str, str] = field(default_factory=dict)
 
     def check_steps(self, steps: tuple[Step, ...], active: frozenset[str]) -> frozenset[str]:
         """Check the reverts in a list of steps, and return the ids of the faults that are active afterwards."""
@@ -74,7 +75,7 @@ class _RevertChecker:
         """Check that a scenario step reverts only ``active`` faults, and return the ids of those that are active afterwards."""
         match step:
             case FaultStep():
-                self.seen.add(step.id)
+                self.seen[step.id] = step.fault
                 stays = step.hold is None and not (step.fault in CATALOGUE and CATALOGUE[step.fault].momentary)
                 return active | {step.id} if stays else active
             case RevertStep():
@@ -104,6 +105,8 @@ class _RevertChecker:
             at.report("MC102", f"`revert` does not name a fault step: {step.revert!r}", hint=hint)
             return
         why = "an earlier step or its own `hold` already reverts it" if step.revert in self.seen else "it is injected later"
+        if self.seen.get(step.revert) == UPGRADE.kind:
+            why, hint = "a rollback is a step of its own", "write {fault: upgrade, target: {share: 100%}, with: {to: old}}"
         at.report("MC102", f"the fault {step.revert!r} cannot be reverted at this point: {why}", hint=hint)
 
 

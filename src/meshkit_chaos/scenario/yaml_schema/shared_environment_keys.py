@@ -13,6 +13,7 @@ from meshkit_chaos.scenario.yaml_schema.custom_actions import NamedLeverText
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import ArgumentList, CheckText
 from meshkit_chaos.scenario.yaml_schema.metric_sources import MetricsText, TlsText
 from meshkit_chaos.scenario.yaml_schema.shared_process_keys import Files, Ports, ReadyText, user_key
+from meshkit_chaos.scenario.yaml_schema.upgrade import UpgradeText
 from meshkit_chaos.yaml_loading.field_types import (
     TAG_PREFIX,
     Identifier,
@@ -177,6 +178,10 @@ class EnvironmentText(StrictModel):
                 }
             }
         ],
+    )
+    upgrade: UpgradeText | None = optional_key(
+        "The versions for the fault `upgrade` (only kinds `process`, `compose` and `kubernetes`).",
+        examples=[{"from": "last-release"}],
     )
     lease: Line | None = optional_key(
         "The name of a lease that every run in this environment must hold. Leases are stored in a history that several "

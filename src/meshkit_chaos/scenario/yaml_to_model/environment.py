@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from msgspec import UNSET
+
 from meshkit_chaos.scenario.environment_file_model import (
     EnvironmentDescription,
     JoinedTemplate,
@@ -12,10 +14,12 @@ from meshkit_chaos.scenario.environment_file_model import (
 )
 from meshkit_chaos.scenario.environment_kinds.registry import file_format_of
 from meshkit_chaos.scenario.health_check_lint import lint_check, lint_template
+from meshkit_chaos.scenario.lint.upgrade_versions import lint_upgrade
 from meshkit_chaos.scenario.lint.valid_template_variables import template_names_of
 from meshkit_chaos.scenario.placeholder_validation import TemplateNames, refers_to_secret
 from meshkit_chaos.scenario.yaml_schema.custom_actions import NamedLeverText
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import EnvironmentText
+from meshkit_chaos.scenario.yaml_schema.upgrade import UpgradeText
 from meshkit_chaos.scenario.yaml_to_model.binaries import lint_binaries
 from meshkit_chaos.scenario.yaml_to_model.join_and_leave_settings import lint_membership
 from meshkit_chaos.scenario.yaml_to_model.metrics_settings import (
@@ -68,6 +72,7 @@ def build_environment_description(text: EnvironmentText, *, at: Location, path: 
         secrets={name: SecretSource(env=found.env, file=found.file) for name, found in (text.secrets or {}).items()},
         tls=build_tls_files(text.tls),
         named_levers=build_named_levers(text.named_levers),
+        upgrade=text.upgrade.value() if isinstance(text.upgrade, UpgradeText) else UNSET,  # a plug-in may redefine the key
     )
     document = file_format_of(text.kind)
     description = document.build(text, shared)
@@ -78,6 +83,7 @@ def build_environment_description(text: EnvironmentText, *, at: Location, path: 
     _lint_secrets(text, at)
     lint_membership(description, at)
     lint_named_levers(description, at)
+    lint_upgrade(description, at.child("upgrade"))
     lint_binaries(description, at)
     return description
 

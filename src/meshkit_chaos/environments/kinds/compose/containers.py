@@ -218,6 +218,8 @@ class ProjectContainers:
         """Each container as it was last listed while it ran, unless another container has taken its address."""
         self.engine, self.project, self.members = engine, project, members
         self._ids: dict[str, str] = {}
+        self.earlier_output: dict[str, bytes] = {}
+        """The output of each member's containers that an upgrade has removed."""
         self.throttled: dict[str, Container] = {}
         """The last known state of each container under a fault's CPU limit, by id."""
 

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.environments.installed_binaries import copies_of, install_in_thread
+from meshkit_chaos.environments.installed_versions import IMAGE_NAME, VERSIONS, InstalledVersions, in_version
 from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
-from meshkit_chaos.environments.kinds.compose.compose_model import external_names
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, external_names
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
 from meshkit_chaos.environments.kinds.compose.data_copies import (
@@ -22,7 +24,10 @@ from meshkit_chaos.environments.kinds.compose.data_copies import (
     with_copies,
 )
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE
-from meshkit_chaos.environments.kinds.compose.initial_state_builder import binaries_directory, specs_by_service
+from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
+    binaries_directory,
+    specs_by_service,
+)
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_isolation import (
     ServiceOverrides,
@@ -37,12 +42,20 @@ from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults.member_action_types import Version
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 
 QUIET_S: Final = 1.0
 """How long the Engine may go on creating resources that a killed Compose process had requested."""
 _EXECUTABLE_BY_ALL: Final = 0o555
+
+
+async def _install_for_containers(state: EnvironmentState) -> dict[str, BinaryFacts]:
+    facts = await install_in_thread(state)
+    for copy in {copy for spec in state.members for copy in copies_of(spec).values() if copy.is_file()}:
+        copy.chmod(_EXECUTABLE_BY_ALL)  # the container may run as another user
+    return facts
 
 
 class _Isolation(Struct, frozen=True, kw_only=True):
@@ -65,13 +78,20 @@ class ProjectDeployment:
         self._volumes = UndoRecords(folder / "volumes", frozenset[str])
         self._isolation = UndoRecords(folder / "isolation", _Isolation)
         self._compose_finished = False
+        self.versions = InstalledVersions(folder)
+        self.versions.load()
 
-    async def install_binaries(self) -> dict[str, BinaryFacts]:
-        """Copy and verify every binary that a member runs, and return the results by binary name."""
-        facts = await install_in_thread(self._state)
-        for copy in {copy for spec in self._state.members for copy in copies_of(spec).values() if copy.is_file()}:
-            copy.chmod(_EXECUTABLE_BY_ALL)  # the container may run as another user
-        return facts
+    async def install_binaries(self, versions: Mapping[Version, EnvironmentState]) -> dict[str, BinaryFacts]:
+        """Copy and verify the binaries of the environment file and of an upgrade's ``versions``. Return the file's own."""
+        installed = {}
+        for version, state in versions.items():
+            try:
+                installed[version] = structs.replace(state, binaries=await _install_for_containers(state))
+            except EnvironmentProblem as error:
+                raise in_version(error, state.description, version) from error
+        if installed:
+            self.versions.install(installed)
+        return await _install_for_containers(self._state)
 
     async def isolate(self, survey: Survey) -> None:
         """Copy the data that the services would otherwise change outside the project."""
@@ -101,7 +121,30 @@ class ProjectDeployment:
 
         ``location`` determines whether ports must be published. No port is ever opened to another machine.
         """
-        reveal = self._secrets.reveal
+        member = joining or self._state.members[0].name
+        model, services = await self._build_model(location, self.versions.state_of(member), joining=bool(joining))
+        self._compose_finished = False
+        await self._project.up(model, only=joining and services[joining])
+        self._compose_finished = True
+        await self._record_volumes(model, f"of-{joining}" if joining else "first")
+
+    async def switch(self, member: str, version: Version, location: EngineLocation) -> None:
+        """Replace a member's stopped container with one of the other version, as ``compose up`` does after a release."""
+        model, services = await self._build_model(location, self.versions.state_of(member, version), joining=False)
+        if version == "new":  # a member counts as upgraded while its container may be
+            self.versions.note_switch(member, version)
+        self._compose_finished = False
+        await self._project.recreate(model, services[member])
+        self._compose_finished = True
+        self._containers.forget_listing()
+        self.versions.note_switch(member, version)
+        await self._record_volumes(model, f"of-{(await self._containers.require(member)).id}")
+
+    async def _build_model(
+        self, location: EngineLocation, version: EnvironmentState | None, *, joining: bool
+    ) -> tuple[ComposeModel, dict[str, str]]:
+        """Return the run's project with its members in ``version``, and the service of each member in that project."""
+        reveal, versioned = self._secrets.reveal, specs_by_service(version) if version is not None else {}
         changes = {
             service: ServiceOverrides(
                 alias=spec.name,
@@ -110,9 +153,13 @@ class ProjectDeployment:
                 env={name: reveal(text) for name, text in (spec.env | (spec.joining if joining else {})).items()},
                 publish=() if location.direct or location.remote else tuple(ports_of(spec).values()),
             )
-            for service, spec in specs_by_service(self._state).items()
+            for service, spec in (specs_by_service(self._state) | versioned).items()
         }
         (model, original), isolation = await self._project.load_models(), self._isolation.all().get("project", _Isolation())
+        origins = map_members_to_services(model, changes)
+        if version is not None and version.description.vars != self._state.description.vars:
+            varied = (await ComposeProject(version).load_models())[0]["services"]
+            model = model | {"services": model["services"] | {origins[key]: varied[origins[key]] for key in versioned}}
         run_model = isolate_project(
             with_copies(model, isolation.copies, shared=isolation.shared),
             self._containers.project,
@@ -120,14 +167,16 @@ class ProjectDeployment:
             original=original,
             kept_ports=isolation.kept_ports,
         )
-        self._compose_finished = False
-        await self._project.up(
-            run_model, only=joining and run_service_name(joining, map_members_to_services(model, changes)[joining])
-        )
-        self._compose_finished = True
+        services = {one.alias: run_service_name(key, origins[key]) for key, one in changes.items()}
+        for spec in versioned.values():
+            run_model["services"][services[spec.name]]["image"] = spec.values[IMAGE_NAME]
+        return run_model, services
+
+    async def _record_volumes(self, model: ComposeModel, key: str) -> None:
+        """Save the names of the anonymous volumes, which have no label by which the teardown could find them."""
         mounted = frozenset[str]().union(*(one.anonymous_volumes for one in (await self._containers.all()).values()))
         if anonymous := mounted.difference(external_names(model, "volumes").values()):
-            self._volumes.write(f"of-{joining}" if joining else "first", anonymous)
+            self._volumes.write(key, anonymous)
 
     async def remove_member(self, member: str) -> None:
         """Remove a member's container, and the data in those of the run's volumes that no other container uses.
@@ -153,5 +202,6 @@ class ProjectDeployment:
         leftovers = await remove_project(
             self._containers.engine, self._containers.project, anonymous=anonymous, quiet_s=quiet_s
         )
-        shutil.rmtree(binaries_directory(self._folder), ignore_errors=True)
+        for version in ("", *VERSIONS):
+            shutil.rmtree(binaries_directory(self._folder, version), ignore_errors=True)
         return leftovers

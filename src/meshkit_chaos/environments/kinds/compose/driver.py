@@ -14,6 +14,7 @@ from msgspec import structs
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.kinds.compose.commit_images import build_relocated_images, find_sources
+from meshkit_chaos.environments.installed_versions import needs_both_versions
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S
@@ -45,6 +46,8 @@ from meshkit_chaos.environments.kinds.driver import (
     ProjectSources,
     StandingEnvironment,
 )
+from meshkit_chaos.environments.kinds.compose.version_preparation import prepare_versions
+from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
@@ -112,7 +115,11 @@ class ComposeDriver(Driver):
             elif plan is None and image != HELPER_IMAGE:
                 await ensure_helper_image(engine, image)
             await project.fetch_images(engine, print_progress)
-        return ComposeEnvironment(state, request.folder, may_run=request.may_run, project=project, survey=survey, plan=plan)
+            upgrades = needs_both_versions(state.description, plan)
+            versions = await prepare_versions(engine, state, project, request.folder) if upgrades else {}
+        return ComposeEnvironment(
+            state, request.folder, may_run=request.may_run, project=project, survey=survey, plan=plan, versions=versions
+        )
 
     def complete_description(self, description: EnvironmentDescription) -> EnvironmentDescription:
         """Allow for the longest ``stop_grace_period``. Later checks report files that Compose cannot read."""

@@ -46,6 +46,7 @@ from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     saved_engine_variables,
 )
 from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHooks
+from meshkit_chaos.environments.kinds.compose.logs import keep_output
 from meshkit_chaos.environments.kinds.compose.member_starts import MemberStarter
 from meshkit_chaos.environments.kinds.compose.member_states import (
     build_member_state,
@@ -56,10 +57,12 @@ from meshkit_chaos.environments.kinds.compose.member_states import (
 from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_survey import Survey
+from meshkit_chaos.environments.kinds.compose.replacement_containers import ReplacementContainers
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
 from meshkit_chaos.environments.kinds.compose.restart_risks import describe_existing_data, find_restart_risks
 from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
+from meshkit_chaos.environments.kinds.compose.version_preparation import require_replaceable
 from meshkit_chaos.environments.kinds.driver import require_supported_faults
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
@@ -70,6 +73,7 @@ from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
@@ -92,8 +96,10 @@ from meshkit_chaos.faults import (
     lever_name,
 )
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
+from meshkit_chaos.faults.member_action_types import SelectVersion, Version
 from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
@@ -121,6 +127,7 @@ class ComposeEnvironment:
         project: ComposeProject | None = None,
         survey: Survey | None = None,
         plan: Plan | None = None,
+        versions: Mapping[Version, EnvironmentState] | None = None,
     ) -> None:
         description = state.description
         self.state, self.marker, self.secrets = state, state.marker, Secrets.from_description(description)
@@ -145,6 +152,9 @@ class ComposeEnvironment:
         self._client = member_client(description.tls, Path(description.path).parent, connect=self._routes.connect)
         project = project or ComposeProject(state)
         self._deployment = ProjectDeployment(state, folder, containers, project)
+        self._prepared_versions, self._replacements = versions or {}, ReplacementContainers(containers, description)
+        self.member_versions = self._replacements if self._settings.project else self._deployment.versions
+        self.old_release = settings_of(description, "old").release
         self._hooks = LifecycleHooks(containers, project, folder)
         self._lifecycle = ContainerLifecycle(
             containers, self._hooks, folder, run_check=self.check, redactor=self.secrets.redactor
@@ -178,11 +188,13 @@ class ComposeEnvironment:
         if self._settings.project:
             raise EnvironmentProblem(f"project {self._settings.project} is managed outside this tool, so it cannot be deployed")
         save_state(self._folder, self.state)
-        if binaries := await self._deployment.install_binaries():
+        if binaries := await self._deployment.install_binaries(self._prepared_versions):
             self.state = structs.replace(self.state, binaries=binaries)
             save_state(self._folder, self.state)
         await self._deployment.isolate(self._survey)
         await self._deployment.up(await self._routes.location())
+        if self._plan is not None and has_upgrade(self._plan.scenario):
+            require_replaceable(await self.containers.all(), self.capabilities().members)
         await self._run_setup_clients()
         await _gather_fail_fast(map(self._wait_until_ready, {*await self.containers.all(), *self._specs}))
         if self._plan is not None and uses_action(self._plan, "shape"):
@@ -212,6 +224,7 @@ class ComposeEnvironment:
                 await self._hooks.service_of(await self.containers.require(name))
             found = await self.containers.all()
             self.containers.require_all_replicas_listed(found)
+            await self._prepare_upgrade(plan)
             self._were_healthy = [name for name, one in found.items() if one.health == "healthy"]
             self._restarts_before = {name: one.restarts for name, one in found.items() if one.is_stable}
             if self._settings.project:
@@ -225,10 +238,24 @@ class ComposeEnvironment:
                 error.message, hint=hint if isinstance(error, ContainerMissing) and not self._settings.project else error.hint
             ) from error
 
+    async def _prepare_upgrade(self, plan: Plan) -> None:
+        """Raise EnvironmentProblem if an earlier upgrade is unfinished, or the plan's own is impossible."""
+        if upgraded := await self.member_versions.find_upgraded_members():
+            hint = f"run `meshkit-chaos recover {self.state.id}`, with --accept to keep the new version"
+            raise EnvironmentProblem(f"an earlier run left {', '.join(upgraded)} upgraded", hint=hint)
+        if has_upgrade(plan.scenario):
+            require_replaceable(found := await self.containers.all(), self.capabilities().members)
+            if self._settings.project:
+                await self._replacements.prepare(found)
+
+    def _state_of(self, name: str) -> EnvironmentState:
+        """Return the state that has the binaries of a member's current version."""
+        return self._deployment.versions.state_of(name) or self.state
+
     async def members(self) -> tuple[MemberUp, ...]:
         await self._resolve_metrics_server()
         self._addresses.remember(found := await self.containers.all())
-        return tuple(describe_member(self.state, spec, found.get(name)) for name, spec in self._specs.items())
+        return tuple(describe_member(self._state_of(name), spec, found.get(name)) for name, spec in self._specs.items())
 
     async def pull(self, call: LeverCall) -> None:
         """Run an action, such as kill or pause, on a member by dispatching it to the responsible component."""
@@ -248,6 +275,8 @@ class ComposeEnvironment:
             case Start():
                 await self._start(spec)
                 await self._wait_until_ready(spec.name)
+            case SelectVersion():
+                self.member_versions.select(spec.name, call.version)
             case Leave():
                 await (await self._build_membership_client(excluding=spec.name)).remove(spec.name)
                 await self._deployment.remove_member(spec.name)
@@ -292,8 +321,22 @@ class ComposeEnvironment:
 
         if self._keeps_outside_stops and spec.name in self._incidents.stopped_outside:
             raise EnvironmentProblem(f"{spec.name} was stopped from outside the run, so only `recover` starts it")
-        require_unchanged_binaries(spec, self.state.binaries)
+        if version := self.member_versions.selected_for(spec.name):
+            await self._switch_version(spec.name, version)
+        require_unchanged_binaries(self._deployment.versions.spec_of(spec.name) or spec, self._state_of(spec.name).binaries)
         await self._starter.start(spec.name, create=create if joining else None)
+
+    async def _switch_version(self, name: str, version: Version) -> None:
+        """Give a member that is down a container of the selected version."""
+        await self._lifecycle.finish_stopping(name)
+        if (container := await self.containers.require(name)).up:
+            return
+        if self._settings.project:
+            await self._replacements.switch(name, version)
+        else:
+            await keep_output(self.containers, name, container)
+            await self._deployment.switch(name, version, await self._routes.location())
+        await self._limits.reapply(name)
 
     async def reattach_sidecars(self, member: str) -> bool:
         return await self._starter.reattach_sidecars(member)
@@ -369,7 +412,7 @@ class ComposeEnvironment:
             counts = links.get(name, {})
             limits = self._limits.seen(name, found[name]) if name in found else {}
             states[name] = structs.replace(
-                build_member_state(self.state, spec, found.get(name)),
+                build_member_state(self._state_of(name), spec, found.get(name)),
                 layers=tuple(sorted(counts)),
                 counts=counts,
                 membership=listed.get(name, ""),
@@ -397,7 +440,7 @@ class ComposeEnvironment:
             found = await self.containers.all()
         except EnvironmentProblem as error:
             return dict.fromkeys(self._specs, error)
-        return {name: build_member_state(self.state, spec, found.get(name)) for name, spec in self._specs.items()}
+        return {name: build_member_state(self._state_of(name), spec, found.get(name)) for name, spec in self._specs.items()}
 
     async def last_output(self, member: str) -> str:
         return await self._lifecycle.last_output(member)

@@ -73,9 +73,9 @@ def open_containers(engine: DockerEngine, state: EnvironmentState) -> ProjectCon
     return ProjectContainers(engine, project_name_of(state), names, renamed_services(state))
 
 
-def binaries_directory(folder: Path) -> Path:
+def binaries_directory(folder: Path, version: str = "") -> Path:
     """Return the directory for the verified copies of the binaries that are mounted into containers."""
-    return folder.absolute() / "binaries"
+    return folder.absolute() / f"binaries-{version}".removesuffix("-")
 
 
 def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> EnvironmentState:
@@ -101,7 +101,7 @@ def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> Env
     }
     joined = joined_values(description, values)
     members = tuple(
-        _build_member_spec(program, description, values[program.name] | joined) for program in description.all_programs
+        build_member_spec(program, description, values[program.name] | joined) for program in description.all_programs
     )
     return EnvironmentState(
         id=request.id,
@@ -114,7 +114,7 @@ def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> Env
     )
 
 
-def _build_member_spec(program: ProgramDescription, description: EnvironmentDescription, values: dict[str, str]) -> MemberSpec:
+def build_member_spec(program: ProgramDescription, description: EnvironmentDescription, values: dict[str, str]) -> MemberSpec:
     """Build the spec of a member, client or dependency container, with its placeholders filled in from ``values``."""
     spec = MemberSpec(name=program.name, argv=(), env={}, folder="", log="", values=values)
     if isinstance(program, ClientDescription) and program.once:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 from datetime import datetime
 from pathlib import Path
@@ -46,6 +47,13 @@ async def fetch_log_tail(engine: DockerEngine, container: Container, redactor: R
         return ""
 
 
+async def keep_output(containers: ProjectContainers, name: str, container: Container) -> None:
+    """Keep the end of a container's output for the run's logs, before the container is replaced."""
+    with contextlib.suppress(EnvironmentProblem):
+        output = await _fetch_output(containers.engine, container, _TAIL_LINES[1])
+        containers.earlier_output[name] = containers.earlier_output.get(name, b"") + output
+
+
 async def collect_container_logs(
     containers: ProjectContainers, into: Path, redactor: Redactor
 ) -> list[LogCollected | ProblemNoted]:
@@ -67,6 +75,8 @@ async def collect_container_logs(
         """Save one container's ``inspect`` data, its Docker events up to ``now``, and its log."""
         filters = json.dumps({"container": [container.id], "event": _EVENTS})
         try:
+            if name in containers.earlier_output:
+                save_file(name, "previous.log", containers.earlier_output[name])
             save_file(name, "inspect.json", _redacted_inspect_json(container))
             save_file(
                 name, "events.jsonl", (await engine.request("GET", "/events", since=1, until=now, filters=filters)).content

@@ -120,6 +120,11 @@ class ComposeProject:
         selection = ("--no-deps", only) if only else ()
         await self._run_with_model(model, "up", "--detach", "--no-recreate", *selection, within_s=self._settings.within.seconds)
 
+    async def recreate(self, model: ComposeModel, service: str) -> None:
+        """Replace the stopped container of a service, keeping its volumes, without starting the new one."""
+        command = ("up", "--no-start", "--force-recreate", "--no-deps", service)
+        await self._run_with_model(model, *command, within_s=self._settings.within.seconds)
+
     async def _run_with_model(self, model: ComposeModel, *command: str, within_s: float) -> None:
         """Run a Compose command with the project model on stdin."""
         options = (f"--project-name={model['name']}", "--file=-", f"--project-directory={self._directory}")

@@ -21,6 +21,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import A
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_dispatch import PodLevers
 from meshkit_chaos.environments.kinds.kubernetes.actions.node_drain import fetch_zones
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import restore_resources
+from meshkit_chaos.environments.kinds.kubernetes.actions.upgrade import PodVersions
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
@@ -59,6 +60,7 @@ from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import kill_orphaned_commands
+from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, ExitedAtStartUp, FailedStart
 from meshkit_chaos.faults import (
     Impose,
@@ -75,9 +77,11 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
+from meshkit_chaos.faults.member_action_types import SelectVersion
 from meshkit_chaos.plan import Capabilities, Placement, Plan, candidates_of, capabilities_of
 from meshkit_chaos.plan.member_placement import matches_placement
 from meshkit_chaos.plan.step_compiler import fault_steps
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.run_journal.sample_data_types import OverlappingPod
 from meshkit_chaos.scenario.model import FaultStep
@@ -129,6 +133,8 @@ class KubernetesEnvironment:
             ready_within=description.ready.within if description.ready else description.stop_within,
             wait_until_ready=self._wait_until_ready,
         )
+        self.member_versions = PodVersions(self.scope, description)
+        self.old_release = settings_of(description, "old").release
         self._launcher = HelperLauncher(self.scope)
         self._levers = PodLevers(self.scope, self._launcher, {name: ports_of(spec) for name, spec in self._specs.items()})
         self._checker = PodChecker(state, self.scope, self._launcher, secrets=self.secrets, folder=folder)
@@ -152,6 +158,7 @@ class KubernetesEnvironment:
             reasons = await find_cluster_problems(api, mesh, needs)
             if not reasons and await pods.fetch_workload() is not None:
                 await self.scope.lease.take(self._clean_up_earlier_run)
+                await self.member_versions.require_finished()
             reasons = reasons or await find_running_workload_problems(api, mesh, pods, needs)
             if not reasons:
                 await self._prepare_run(plan)
@@ -175,6 +182,8 @@ class KubernetesEnvironment:
         for where, message in (await find_partly_probed_services(api, mesh, [plan])).items():
             self.scope.incidents.note(where, message)
         self._were_ready = {member: pod.ready_containers for member, pod in pods.items()}
+        if ClusterNeed.UPGRADE in needs:
+            await self.member_versions.prepare()
         if ClusterNeed.MEMORY in needs:
             await self._launcher.wait_for_idle_helpers()
         if mesh.helper_image and mesh.deploy is None:
@@ -236,6 +245,8 @@ class KubernetesEnvironment:
                 f"environment {self.state.id} is already running in {mesh.namespace}, so it cannot be deployed"
             )
         manifests = await load_validated_manifests(api, mesh, ())
+        if self._plan is not None and has_upgrade(self._plan.scenario):
+            self.member_versions.use_old_version(manifest.body for _, manifest in manifests)
         save_state(self._folder, self.state)
         await delete_abandoned_namespaces(api)
         await create_namespace(api, self.marker, for_one_run=self._plan is not None)
@@ -292,7 +303,8 @@ class KubernetesEnvironment:
 
     async def pull(self, call: LeverCall) -> None:
         """Run one action, such as kill, pause or start, on a member's pod."""
-        await self.pull_together((call,), lasting=_DEFAULT_HOLD)
+        replaces = isinstance(call, Stop) and self.member_versions.is_changing(call.member)  # a stop alone would keep the pod
+        await self.pull_together((call, Start(call.member)) if replaces else (call,), lasting=_DEFAULT_HOLD)
 
     async def pull_together(self, calls: tuple[LeverCall, ...], *, lasting: Duration) -> None:
         """Run several actions, such as kill and start, in order for each member and concurrently across members.
@@ -302,7 +314,7 @@ class KubernetesEnvironment:
         for call in calls:
             if call.member not in self._specs:
                 raise EnvironmentProblem(f"there is no member {call.member!r} in environment {self._description.name}")
-            if lever_name(call) not in self.capabilities().all_levers:
+            if lever_name(call) not in self.capabilities().all_levers | {"select-version"}:
                 raise EnvironmentProblem(f"environment {self._description.name} has no action {lever_name(call)}")
         if not all(isinstance(call, Start | Resume | Unshape | Lift) for call in calls):
             await self._acquire_or_renew_lease()
@@ -332,11 +344,15 @@ class KubernetesEnvironment:
                 await self.start_without_waiting(call.member)
                 await self._wait_until_ready(call.member, self.scope.ready_within)
                 return
+            case SelectVersion():
+                await self.member_versions.select(call.member, call.version)
+                return
             case Stop(drain=True) if (await self.observe())[call.member].up:
                 await drain(call.member, self._description.drain, self.check)
         if isinstance(call, Kill | Stop):
             self._starts.record_stopping(call.member, (await self.scope.pods.fetch_pods()).get(call.member))
-        await self._levers.pull(call, max_duration=max_duration, restarts=restarts)
+        if not (isinstance(call, Stop) and await self.member_versions.delete_if_broken(call.member)):
+            await self._levers.pull(call, max_duration=max_duration, restarts=restarts)
 
     async def start_without_waiting(self, member: str) -> None:
         self._starts.expect_start(member, self.scope.pods.last.get(member))

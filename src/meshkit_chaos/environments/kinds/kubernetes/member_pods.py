@@ -91,6 +91,11 @@ class MemberPod:
         return str(self.spec["image"]).removesuffix(HELD_SUFFIX)
 
     @property
+    def image_digest(self) -> str:
+        """The digest of the container's image, or an empty string until the container has been created."""
+        return str(self.status.get("imageID", "")).rpartition(":")[2]
+
+    @property
     def restarts(self) -> int:
         return int(self.status.get("restartCount", 0))
 
@@ -179,7 +184,7 @@ class MemberPod:
             up=True,
             paused=False,
             identity=self.identity,
-            binary_digest=str(self.status.get("imageID", "")).rpartition(":")[2],
+            binary_digest=self.image_digest,
             configuration_digest=hashlib.sha256(started_with.encode()).hexdigest(),
         )
 

@@ -34,6 +34,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import Kuberne
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Ratio
 
+_ROLLING_FAULTS: Final = ("rolling-restart", "upgrade")
 MAX_EPHEMERAL_CONTAINERS: Final = 20
 """Each adds about 6 kB to its pod, which every controller and kubelet then has to process."""
 
@@ -70,7 +71,7 @@ async def find_pod_warnings(
     actions = {one for plan in plans for step in fault_steps(plan.scenario.steps) for one in CATALOGUE[step.fault].pulls}
     if actions & {"stop", "drain-node"}:
         warnings += await _warn_about_budgets(api, mesh, pods)
-    rolling = ((plan, step) for plan in plans for step in fault_steps(plan.scenario.steps) if step.fault == "rolling-restart")
+    rolling = ((plan, step) for plan in plans for step in fault_steps(plan.scenario.steps) if step.fault in _ROLLING_FAULTS)
     warnings += await _warn_about_rollouts(
         api, mesh, {name for plan, step in rolling for name in possible_targets(step, plan, pods)}
     )
@@ -173,10 +174,10 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         yield f"{step.fault} replaces the pod{when}{volumes and f', which empties its volumes {volumes}'}"
     if resource and pod.mounts_temporary_volume:
         yield f"the run cannot pass if {container} restarts under the limit, because a new pod's empty volumes may repair it"
-    if step.fault == "rolling-restart" and not pod.spec.keys() & {"readinessProbe", "startupProbe"}:
+    if step.fault in _ROLLING_FAULTS and not pod.spec.keys() & {"readinessProbe", "startupProbe"}:
         yield (
             f"{container} has no readiness probe, so a real rollout may stop the next pod before the new one serves; "
-            "rolling-restart also waits for your `ready` check, so its pass does not rule that out"
+            f"{step.fault} also waits for your `ready` check, so its pass does not rule that out"
         )
     if "drain-node" in actions:
         yield f"the pods that {step.fault} moves to other nodes stay there afterwards"
@@ -196,7 +197,7 @@ def _may_back_off(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) -> 
 
 
 def _replaces_pods(step: FaultStep) -> bool:
-    return step.fault == "rolling-restart" or bool(CATALOGUE[step.fault].drains)
+    return step.fault in _ROLLING_FAULTS or bool(CATALOGUE[step.fault].drains)
 
 
 def _warn_about_limit(step: FaultStep, pod: MemberPod, resource: str) -> Iterator[str]:

@@ -59,6 +59,7 @@ class ClusterNeed(Enum):
     ZONES = "targets by zone"
     DRAIN = "drain-node and zone-outage"
     REPLACING = "replacing a pod"
+    UPGRADE = "upgrade"
 
 
 class AccessRight(NamedTuple):
@@ -105,6 +106,7 @@ _RIGHTS: Final = {
     ClusterNeed.ZONES: [("", "nodes", "list")],
     ClusterNeed.DRAIN: [("", "nodes", "list patch"), ("", "pods/eviction", "create"), _DELETE_PODS],
     ClusterNeed.REPLACING: [_DELETE_PODS],
+    ClusterNeed.UPGRADE: [_DELETE_PODS, ("", "pods/log", "get")],
     ClusterNeed.PROXY: [("", "pods/proxy", "get")],
     ClusterNeed.PROXY_POST: [("", "pods/proxy", "create")],
     ClusterNeed.PORT_FORWARD: [("", "pods/portforward", "get create")],
@@ -126,6 +128,7 @@ _RIGHTS: Final = {
 }
 _NEED_BY_LEVER: Final = {
     "kill": ClusterNeed.CRASH,
+    "select-version": ClusterNeed.UPGRADE,
     "shape": ClusterNeed.LINKS,
     "pause": ClusterNeed.PAUSE,
     "drain-node": ClusterNeed.DRAIN,
@@ -151,6 +154,10 @@ def rights_for(need: ClusterNeed, mesh: KubernetesSettings) -> Iterator[AccessRi
             AccessRight("" if resource in {"namespaces", "nodes"} else namespace, group, resource, verb, name)
             for verb in verbs.split()
         )
+    if need is ClusterNeed.UPGRADE:
+        yield from (AccessRight(namespace, "apps", WORKLOADS[one.kind].plural, "patch", one.workload) for one in mesh.groups)
+        if any(one.kind == "deployment" for one in mesh.groups):
+            yield from (AccessRight(namespace, "apps", "replicasets", verb) for verb in ("get", "patch"))
     if need is ClusterNeed.OBSERVING:
         yield AccessRight(mesh.helper_namespace, "", "pods", "list")
         yield from (AccessRight(namespace, "apps", WORKLOADS[one.kind].plural, "get", one.workload) for one in mesh.groups)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.environments.installed_versions import needs_both_versions
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.process.member_impairments import describe_unsupported_faults
@@ -39,6 +40,7 @@ class ProcessDriver(Driver):
             marker=request.marker,
             overrides=request.variables,
             may_run=request.may_run,
+            both_versions=needs_both_versions(request.description, request.plan),
         )
 
     def open(self, state: EnvironmentState, folder: Path) -> StandingEnvironment:

@@ -24,6 +24,7 @@ from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.process_table import ListedProcess, LocalProcessTable
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
 from meshkit_chaos.environments.installed_binaries import install_in_thread
+from meshkit_chaos.environments.installed_versions import InstalledVersions
 from meshkit_chaos.environments.kinds.process.certificates import issue_certificates, with_certificates
 from meshkit_chaos.environments.kinds.process.check_and_command_runner import MemberChecker
 from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder, reset_member_folder
@@ -46,6 +47,7 @@ from meshkit_chaos.environments.kinds.process.pid_lookup_and_signals import Memb
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import account_to_switch_to
 from meshkit_chaos.environments.kinds.process.startup_order import StartSteps, start_in_order
 from meshkit_chaos.environments.kinds.process.verified_binaries import verify_running_binaries
+from meshkit_chaos.environments.kinds.process.version_changes import install_versions, switch_to_selected_version
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
 from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, MarkedProcess, hash_new_binaries, log_name
@@ -54,6 +56,7 @@ from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
+from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp
 from meshkit_chaos.faults import (
     SWITCH,
@@ -72,6 +75,7 @@ from meshkit_chaos.faults import (
     Stop,
     Unshape,
 )
+from meshkit_chaos.faults.member_action_types import SelectVersion
 from meshkit_chaos.network.namespace_control_client import IsolatedNetwork, Streams
 from meshkit_chaos.plan import Capabilities, capabilities_of
 from meshkit_chaos.run_journal.events import MemberUp
@@ -122,6 +126,8 @@ class ProcessEnvironment:
         self._launches = self._processes.launches
         self._conditions = MemberConditions(Path(data), marker, description, self._processes.running, access=self)
         self._network: IsolatedNetwork | None = None
+        self._installs_both_versions = False
+        self.member_versions, self.old_release = InstalledVersions(Path(data)), settings_of(description, "old").release
         self._checker = MemberChecker(description, Path(data), marker=marker, secrets=self.secrets, may_run=may_run)
 
     @classmethod
@@ -134,6 +140,7 @@ class ProcessEnvironment:
         marker: str,
         overrides: Mapping[str, str],
         may_run: Allowlist = NO_COMMANDS,
+        both_versions: bool = False,
     ) -> ProcessEnvironment:
         """Create an environment that is not deployed yet. Nothing is resolved, written or started before ``deploy``.
 
@@ -151,6 +158,7 @@ class ProcessEnvironment:
 
         environment._resolve = resolve
         environment._folder = folder
+        environment._installs_both_versions = both_versions
         return environment
 
     @classmethod
@@ -168,13 +176,16 @@ class ProcessEnvironment:
             description=state.description,
             may_run=command_allowlist.build_allowlist(command_allowlist.environment_commands(state.description)),
         )
+        environment.member_versions.load()
         environment._set_state(state)
         return environment
 
     def _set_state(self, state: EnvironmentState) -> None:
         """Store the deployment's state, and derive the member specs and the isolated network from it."""
         self._state = state
-        self._specs = self._processes.specs = {spec.name: spec for spec in state.members}
+        self._specs = self._processes.specs = {
+            spec.name: self.member_versions.spec_of(spec.name) or spec for spec in state.members
+        }
         self._long_running = {name: spec for name, spec in self._specs.items() if not spec.once}
         if state.description.network is not None:
             self._network = IsolatedNetwork(
@@ -215,7 +226,8 @@ class ProcessEnvironment:
         )
         await start_in_order(tuple(self._specs.values()), steps, within=self._ready_timeout)
         members = await self._verify_members_running()
-        verify_running_binaries(members, self.state)
+        for member in members:
+            verify_running_binaries([member], self._state_of(member.name))
         return members
 
     @property
@@ -246,6 +258,13 @@ class ProcessEnvironment:
         if self._folder is not None and (facts := await install_in_thread(self.state)):
             self._set_state(structs.replace(self.state, binaries=facts))
             save_state(self._folder, self.state)
+        if self._installs_both_versions:
+            await install_versions(self.state, self.member_versions)
+            self._set_state(self.state)
+
+    def _state_of(self, name: str) -> EnvironmentState:
+        """Return the state that has the binaries of a member's current version."""
+        return self.member_versions.state_of(name) or self.state
 
     async def _start_network(self) -> None:
         if self._network is not None and (network := self._description.network) is not None:
@@ -261,7 +280,7 @@ class ProcessEnvironment:
     async def members(self) -> tuple[MemberUp, ...]:
         running = await self._running_with_digests()
         return tuple(
-            build_member_up(spec, running.get(name), self._launches, self.state.binaries)
+            build_member_up(spec, running.get(name), self._launches, self._state_of(name).binaries)
             for name, spec in self._long_running.items()
         )
 
@@ -288,6 +307,8 @@ class ProcessEnvironment:
                 await self._shape_links(call)
             case Impose() | Lift():
                 await self._conditions.change(call, spec)
+            case SelectVersion():
+                self.member_versions.select(spec.name, call.version)
             case Leave():
                 await self._membership_client(exclude=spec.name).remove(spec.name)
                 await self._kill_and_wipe(spec)
@@ -383,7 +404,7 @@ class ProcessEnvironment:
                 self._specs.get(name),
                 running.get(name),
                 self._launches,
-                self.state.binaries,
+                self._state_of(name).binaries,
                 link_layers.get(name, {}),
                 membership.get(name, ""),
             )
@@ -407,7 +428,7 @@ class ProcessEnvironment:
                 self._processes.require_inspectable([name] if name not in running else ())
             except EnvironmentProblem as error:
                 return error
-            return build_member_state(self._specs[name], running.get(name), self._launches, self.state.binaries, {})
+            return build_member_state(self._specs[name], running.get(name), self._launches, self._state_of(name).binaries, {})
 
         return {name: observe_member(name) for name in (*self._long_running, *(() if self._network is None else (SWITCH,)))}
 
@@ -483,9 +504,14 @@ class ProcessEnvironment:
 
         In an isolated network, this waits until the launcher has exec'd the member's program.
         """
+        if self.member_versions.selected_for(spec.name):
+            spec = switch_to_selected_version(spec, self.member_versions, self.secrets)
+            self._specs[spec.name] = self._long_running[spec.name] = spec
         spec = self._conditions.prepare_spec(spec)
         async with self._checker.location_of(spec.name).launch_prefix() as prefix:
-            child = spawn(spec, marker=self.marker, secrets=self.secrets, binaries=self.state.binaries, prefix=prefix)
+            child = spawn(
+                spec, marker=self.marker, secrets=self.secrets, binaries=self._state_of(spec.name).binaries, prefix=prefix
+            )
             self._processes.add(child, member=spec.name)
         await self._conditions.reapply_after_start(spec, ready=False)
 

@@ -158,7 +158,7 @@ def resolve_members(
             program = render(member.command[0], {**values[member.name], **joined})
             find_binary(program, variable=_variable_name(member.command[0]))
     require_usable_accounts((render(entry.user, variables) for entry in programs), data=Path(data))
-    return tuple(_build_spec(member, description, {**values[member.name], **joined}, inherited) for member in programs)
+    return tuple(build_member_spec(member, description, {**values[member.name], **joined}, inherited) for member in programs)
 
 
 def member_data_dir(member: ProgramDescription, description: EnvironmentDescription, data: str) -> Path:
@@ -170,7 +170,7 @@ def member_data_dir(member: ProgramDescription, description: EnvironmentDescript
     return folder / "disk" if description.disk and not isinstance(member, ClientDescription) else folder
 
 
-def _build_spec(
+def build_member_spec(
     member: ProgramDescription,
     description: EnvironmentDescription,
     values: dict[str, str],

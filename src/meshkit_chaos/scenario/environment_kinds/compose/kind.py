@@ -55,6 +55,9 @@ class ComposeKind(EnvironmentKind):
         """
         return ("limit-cpu", "limit-memory", "hit-process", *(("named-lever",) if description.named_levers else ()))
 
+    def version_keys(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        return ("binaries", "vars", "image") if self.deploys_system(description) else ("image",)
+
     def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         """Return True, because Docker shows when a member's process was replaced."""
         return True

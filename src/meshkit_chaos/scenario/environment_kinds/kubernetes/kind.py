@@ -71,6 +71,9 @@ class KubernetesKind(EnvironmentKind):
         """
         return ("limit-cpu", "limit-memory", "drain-node", *(("named-lever",) if description.named_levers else ()))
 
+    def version_keys(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        return ("image",)
+
     def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         """Return True, because Kubernetes shows when a member's process was replaced."""
         return True
@@ -101,6 +104,9 @@ class KubernetesKind(EnvironmentKind):
 
         With ``stop_by: scaling``, only the last member can be stopped.
         """
+        groups = description.settings_as(KubernetesSettings).groups
+        if step.fault == "upgrade" and len(groups) > len({group.label for group in groups}):
+            return "an upgrade replaces whole pods, so list only one container of each pod in the environment file"
         last = description.members[-1].name
         if (
             step.fault == "stop"

@@ -29,6 +29,9 @@ class ProcessKind(EnvironmentKind):
         """Return the resource limits and other conditions, such as a full disk, that the environment file's settings allow."""
         return available_conditions(description)
 
+    def version_keys(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        return ("binaries", "vars")
+
     def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         """Return True, because the tool can always see that a member's local process was replaced."""
         return True

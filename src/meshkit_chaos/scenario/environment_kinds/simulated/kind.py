@@ -28,6 +28,9 @@ class SimulatedKind(EnvironmentKind):
         """Return all resource limits and other conditions that faults can apply, because the simulation supports each."""
         return CONDITION_NAMES
 
+    def version_keys(self, description: EnvironmentDescription) -> tuple[str, ...]:
+        return ("binaries", "vars", "image")
+
     def can_detect_restart(self, description: EnvironmentDescription) -> bool:
         """Return True, because the simulation knows when a member was restarted."""
         return True

@@ -52,6 +52,7 @@ POD_METRICS: Final = ApiResource("metrics.k8s.io/v1beta1", "PodMetrics", "pods")
 POD_CHAOS: Final = ApiResource("chaos-mesh.org/v1alpha1", "PodChaos", "podchaos")
 NETWORK_CHAOS: Final = ApiResource("chaos-mesh.org/v1alpha1", "NetworkChaos", "networkchaos")
 POD_NETWORKS: Final = ApiResource("chaos-mesh.org/v1alpha1", "PodNetworkChaos", "podnetworkchaos")
+REPLICA_SETS: Final = ApiResource("apps/v1", "ReplicaSet", "replicasets")
 WORKLOADS: Final = {
     "statefulset": ApiResource("apps/v1", "StatefulSet", "statefulsets"),
     "deployment": ApiResource("apps/v1", "Deployment", "deployments"),

@@ -1,0 +1,145 @@
+"""The two versions that are installed in a deployed environment, and the one that each member was last started with."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+from msgspec import Struct, structs
+
+from meshkit_chaos.durable_files import write_durably
+from meshkit_chaos.environments.installed_binaries import build_digest, main_binary
+from meshkit_chaos.environments.shared_template_variables import environment_values, joined_values
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
+from meshkit_chaos.environments.version_overrides import at_version, settings_of
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults.member_action_types import Version
+from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
+from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription
+from meshkit_chaos.scenario.upgrade_settings import UNCHANGED
+
+VERSIONS: Final[tuple[Version, ...]] = ("old", "new")
+IMAGE_NAME: Final = "image.name"
+IMAGE_DIGEST: Final = "image.digest"
+"""Keys in the ``values`` of a member that is a container."""
+BuildSpec = Callable[[MemberDescription, EnvironmentDescription, dict[str, str]], MemberSpec]
+
+
+def needs_both_versions(description: EnvironmentDescription, plan: Plan | None) -> bool:
+    """Return whether a deployment can be upgraded. Without a plan it is persistent, and runs the file's own version."""
+    if not description.upgrade:
+        return False
+    return has_upgrade(plan.scenario) if plan is not None else description.upgrade.old == UNCHANGED
+
+
+def resolve_version(base: EnvironmentState, version: Version, copies: Path, build_spec: BuildSpec) -> EnvironmentState:
+    """Return the state of the members in a version, with the same addresses, and with their binaries under ``copies``."""
+    description = at_version(base.description, version)
+    changed = environment_values(description, {}) | {f"binary.{name}": str(copies / name) for name in description.binaries}
+    values = {spec.name: spec.values | changed for spec in base.members}
+    joined = joined_values(description, values)
+    members = tuple(build_spec(one, description, values[one.name] | joined) for one in description.members)
+    return structs.replace(base, description=description, members=members, binaries={})
+
+
+def in_version(error: EnvironmentProblem, description: EnvironmentDescription, version: Version) -> EnvironmentProblem:
+    """Return an error in preparing a version, with the key that defines that version."""
+    if settings_of(description, version) == UNCHANGED:
+        return error
+    hint = f"check `upgrade.{'from' if version == 'old' else 'to'}` in {description.path}"
+    return EnvironmentProblem(f"the {version} version cannot be prepared: {error.message}", hint=hint)
+
+
+class _Saved(Struct, frozen=True, kw_only=True):
+    """``kept`` holds the members whose upgrade the user has accepted. For them, both versions are the new one."""
+
+    states: dict[Version, EnvironmentState] = {}
+    upgraded: tuple[str, ...] = ()
+    kept: tuple[str, ...] = ()
+
+
+class InstalledVersions:
+    """Tracks the members' versions in a file. A selection is saved only when it takes effect, at the member's start."""
+
+    def __init__(self, folder: Path) -> None:
+        self._file, self._saved = folder / ".versions.json", _Saved()
+        self._selected: dict[str, Version] = {}
+        self._program_digests: dict[str, str] = {}
+
+    def load(self) -> None:
+        """Read what an earlier process saved, if anything."""
+        try:
+            self._saved = decode(self._file.read_bytes(), _Saved) if self._file.exists() else _Saved()
+        except (OSError, msgspec.MsgspecError) as error:
+            raise EnvironmentProblem(f"{self._file} cannot be read: {error}") from error
+
+    def install(self, states: Mapping[Version, EnvironmentState]) -> None:
+        """Save both versions. Every member begins with the old one."""
+        self._save(_Saved(states=dict(states)))
+
+    def state_of(self, member: str, version: Version | None = None) -> EnvironmentState | None:
+        """Return the state of a version, by default the member's current one, or None if it has only one version."""
+        version = "new" if member in self._saved.kept else version or ("new" if member in self._saved.upgraded else "old")
+        state = self._saved.states.get(version)
+        return state if state is not None and any(spec.name == member for spec in state.members) else None
+
+    def spec_of(self, member: str, version: Version | None = None) -> MemberSpec | None:
+        state = self.state_of(member, version)
+        return next(spec for spec in state.members if spec.name == member) if state is not None else None
+
+    def select(self, member: str, version: Version) -> None:
+        if self.state_of(member) is None:
+            raise EnvironmentProblem(f"{member} was deployed without a second version")
+        self._selected[member] = version
+
+    def selected_for(self, member: str) -> Version | None:
+        """Return the version that a member must be switched to before its next start, if any."""
+        return self._selected.get(member)
+
+    def note_switch(self, member: str, version: Version) -> None:
+        others = tuple(name for name in self._saved.upgraded if name != member)
+        self._save(structs.replace(self._saved, upgraded=(member, *others) if version == "new" else others))
+        self._selected.pop(member, None)
+
+    async def describe_new_version(self, old: MemberUp) -> MemberUp:
+        state, spec = self.state_of(old.name, "new"), self.spec_of(old.name, "new")
+        if state is None or spec is None:
+            return old
+        if spec.builds:
+            digest, facts = build_digest(spec, state.binaries), main_binary(spec, state.binaries)
+            return structs.replace(old, pid=0, binary_digest=digest, executable=facts)
+        if IMAGE_NAME in spec.values:
+            return structs.replace(old, binary=spec.values[IMAGE_NAME], binary_digest=spec.values[IMAGE_DIGEST])
+        if (program := spec.argv[0]) not in self._program_digests:
+            self._program_digests[program] = await asyncio.to_thread(_hash_program, Path(program))
+        return structs.replace(old, pid=0, binary=Path(program).name, binary_digest=self._program_digests[program])
+
+    async def find_upgraded_members(self) -> tuple[str, ...]:
+        return self._saved.upgraded
+
+    async def finish(self) -> None:
+        self._selected.clear()
+        if self._saved.upgraded:
+            self._save(structs.replace(self._saved, upgraded=(), kept=(*self._saved.kept, *self._saved.upgraded)))
+
+    def _save(self, saved: _Saved) -> None:
+        try:
+            write_durably(self._file, encode(saved))
+        except OSError as error:
+            raise EnvironmentProblem(f"{self._file} cannot be written: {error.strerror}") from error
+        self._saved = saved
+
+
+def _hash_program(path: Path) -> str:
+    try:
+        with path.open("rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
+    except OSError as error:
+        raise EnvironmentProblem(f"{path} cannot be read: {error.strerror}") from error

@@ -1,0 +1,136 @@
+"""Upgrades the members of a project that is managed elsewhere, by giving each a copy of its container with the new image.
+
+The original container stays, stopped and renamed, so that a rollback restores it exactly. The copy's labels are the undo record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from msgspec import structs
+
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.engine_client import GONE
+from meshkit_chaos.environments.kinds.compose.version_preparation import fetch_image
+from meshkit_chaos.environments.version_overrides import images_at_version
+from meshkit_chaos.faults.member_action_types import Version
+from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+
+_ORIGINAL_ID: Final = "meshkit-chaos.replaces"
+_ORIGINAL_NAME: Final = "meshkit-chaos.replaces-name"
+_IMAGE_DEFAULTS: Final = ("Entrypoint", "Healthcheck", "StopSignal", "User", "WorkingDir")
+_ENDPOINT_SETTINGS: Final = ("Aliases", "DriverOpts", "IPAMConfig", "Links")
+
+
+class ReplacementContainers:
+    """Switches stopped members between their original container and a copy with the new image."""
+
+    def __init__(self, containers: ProjectContainers, description: EnvironmentDescription) -> None:
+        self._containers, self._engine, self._description = containers, containers.engine, description
+        self._new_images: dict[str, tuple[str, str]] = {}
+        self._selected: dict[str, Version] = {}
+
+    async def prepare(self, found: Mapping[str, Container]) -> None:
+        """Pull the new image before the run. Raises EnvironmentProblem."""
+        images = {one.name: found[one.name].facts["Config"]["Image"] for one in self._description.members}
+        for member, image in images_at_version(self._description, "new", images).items():
+            self._new_images[member] = (image, (await fetch_image(self._engine, image))["Id"])
+
+    def select(self, member: str, version: Version) -> None:
+        self._selected[member] = version
+
+    def selected_for(self, member: str) -> Version | None:
+        return self._selected.get(member)
+
+    async def switch(self, member: str, version: Version) -> None:
+        """Make the container of a version the member's container. An interrupted switch can be repeated or undone."""
+        await self._containers.all()
+        current = await self._containers.require(member)
+        original = await self._original_of(current)
+        if version == "new":
+            copy = current if original is not None else await self._create_copy(member, current)
+            await self._hand_over(original or current, copy, copy)
+        elif original is not None:
+            # The copy must be repeatable if the original cannot start, even in a process that never prepared an upgrade.
+            self._new_images[member] = (current.facts["Config"]["Image"], current.facts["Image"])
+            await self._hand_over(current, original, current)
+            await self._engine.remove_container(current.id)
+        self._containers.forget_listing()
+        await self._containers.all()
+        del self._selected[member]
+
+    async def _create_copy(self, member: str, original: Container) -> Container:
+        image, image_id = self._new_images[member]
+        defaults = (await self._engine.get(f"/images/{original.facts['Image']}/json") or {}).get("Config") or {}
+        config = without_image_defaults(original, defaults) | {"Image": image, "HostConfig": _with_same_volumes(original)}
+        config["Labels"] |= {_ORIGINAL_ID: original.id, _ORIGINAL_NAME: original.name, "com.docker.compose.image": image_id}
+        endpoints = {name: {key: one.get(key) for key in _ENDPOINT_SETTINGS} for name, one in original.networks.items()}
+        mode = original.facts["HostConfig"]["NetworkMode"]
+        if first := next((name for name, one in original.networks.items() if mode in {name, one["NetworkID"]}), ""):
+            config["NetworkingConfig"] = {"EndpointsConfig": {first: endpoints.pop(first)}}  # older Engines accept only one
+        created = await self._engine.request("POST", "/containers/create", body=config, name=f"{original.name}-upgraded")
+        copy = Container(await self._engine.get(f"/containers/{created.json()['Id']}/json"))
+        for network in endpoints.keys() - copy.networks.keys():
+            body = {"Container": copy.id, "EndpointConfig": endpoints[network]}
+            await self._engine.request("POST", f"/networks/{network}/connect", body=body)
+        return copy
+
+    async def _hand_over(self, outgoing: Container, incoming: Container, copy: Container) -> None:
+        """Move the member's name. A parked original gets no restart policy, or Docker could run both on the same data."""
+        name, is_upgrade = copy.labels[_ORIGINAL_NAME], incoming is copy
+        policy = {"Name": "no"} if is_upgrade else copy.facts["HostConfig"]["RestartPolicy"]
+        await self._engine.request("POST", f"/containers/{copy.labels[_ORIGINAL_ID]}/update", body={"RestartPolicy": policy})
+        for container, wanted in ((outgoing, f"{name}-{'before-upgrade' if is_upgrade else 'upgraded'}"), (incoming, name)):
+            if container.name != wanted:
+                await self._engine.request("POST", f"{container.path}/rename", name=wanted)
+
+    async def _original_of(self, container: Container) -> Container | None:
+        original = container.labels.get(_ORIGINAL_ID)
+        return await self._containers.find_by_id(original) if original else None
+
+    async def describe_new_version(self, old: MemberUp) -> MemberUp:
+        image, image_id = self._new_images.get(old.name, (old.binary, old.binary_digest))
+        return structs.replace(old, binary=image, binary_digest=image_id.removeprefix("sha256:"))
+
+    async def find_upgraded_members(self) -> tuple[str, ...]:
+        return tuple([name for name, one in (await self._containers.listed()).items() if await self._original_of(one)])
+
+    async def finish(self) -> None:
+        """Remove the original containers of the members that keep the new version."""
+        self._selected.clear()
+        for container in (await self._containers.listed()).values():
+            if original := await self._original_of(container):
+                await self._engine.request("DELETE", original.path, allow=GONE)
+
+
+def without_image_defaults(container: Container, defaults: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a container's configuration without the values that it took from its image, so that a new image supplies them."""
+    config = dict(container.facts["Config"])
+    keeps_entrypoint = (config.get("Entrypoint") or None) == (defaults.get("Entrypoint") or None)
+    for key in (*_IMAGE_DEFAULTS, *(("Cmd",) if keeps_entrypoint else ())):  # another entrypoint discards the image's command
+        if config.get(key) == defaults.get(key):
+            config.pop(key, None)
+    if config["Hostname"] == container.id[:12] or container.shared_network:
+        del config["Hostname"]
+    config["Env"] = [entry for entry in config["Env"] or () if entry not in (defaults.get("Env") or ())]
+    config["Labels"] = {
+        key: value
+        for key, value in container.labels.items()
+        if key.startswith("com.docker.compose.") or (defaults.get("Labels") or {}).get(key) != value
+    }
+    return config
+
+
+def _with_same_volumes(container: Container) -> dict[str, Any]:
+    """Return a container's host configuration with its anonymous volumes named, so that a copy gets the same data."""
+    config = container.facts["HostConfig"]
+    mounts = {one["Target"]: one for one in config.get("Mounts") or ()}
+    bound = {bind.split(":")[1] for bind in config.get("Binds") or () if ":" in bind}
+    for one in container.facts["Mounts"] or ():
+        if one["Type"] == "volume" and (target := one["Destination"]) not in bound:
+            mounts[target] = mounts.get(target, {"Type": "volume", "Target": target, "ReadOnly": not one["RW"]}) | {
+                "Source": one["Name"]
+            }
+    return {**config, "Mounts": list(mounts.values())}

@@ -1,0 +1,95 @@
+"""Prepares both versions of a Compose project's members: their settings and their images."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from pathlib import Path
+from typing import Any
+
+from msgspec import structs
+
+from meshkit_chaos.environments.external_tool_runner import capture_output
+from meshkit_chaos.environments.installed_versions import IMAGE_DIGEST, IMAGE_NAME, VERSIONS, in_version, resolve_version
+from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
+from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.fault_requirements import print_progress
+from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
+    binaries_directory,
+    build_member_spec,
+    specs_by_service,
+)
+from meshkit_chaos.environments.kinds.compose.project_command_runner import IMAGE_TIMEOUT_S, ComposeProject
+from meshkit_chaos.environments.kinds.compose.project_isolation import map_members_to_services
+from meshkit_chaos.environments.state_directory import EnvironmentState
+from meshkit_chaos.environments.version_overrides import images_at_version, settings_of
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults.member_action_types import Version
+
+
+async def prepare_versions(
+    engine: DockerEngine, base: EnvironmentState, project: ComposeProject, folder: Path
+) -> dict[Version, EnvironmentState]:
+    """Build or pull the images of both versions, and return the members' state in each. Raises EnvironmentProblem."""
+    states = {}
+    for version in VERSIONS:
+        try:
+            state = resolve_version(base, version, binaries_directory(folder, version), build_member_spec)
+            states[version] = await _with_images(engine, state, version, project)
+        except EnvironmentProblem as error:
+            raise in_version(error, base.description, version) from error
+    return states
+
+
+async def _with_images(
+    engine: DockerEngine, state: EnvironmentState, version: Version, project: ComposeProject
+) -> EnvironmentState:
+    settings, (model, original) = settings_of(state.description, version), await project.load_models()
+    if settings.vars:
+        project, checked = ComposeProject(state), _writable_mounts(model)
+        model, original = await project.load_models()
+        if _writable_mounts(model) != checked:  # only the file's own mounts are copied to protect the user's data
+            raise EnvironmentProblem("its `vars` change a writable mount, but both versions must use the same data")
+        await project.fetch_images(engine, print_progress)
+    specs, built = specs_by_service(state), with_named_images(model, original["name"])["services"]
+    services = map_members_to_services(model, specs)
+    # Services that build the same context count as having one image.
+    written = {
+        name: one.get("image") or one["build"]["context"]
+        for name, one in model["services"].items()
+        if name in services.values()
+    }
+    images, members = images_at_version(state.description, version, written), []
+    for key, spec in specs.items():
+        service = services[key]
+        is_own = images[service] == written[service]
+        image = settings.service_images.get(service, built[service]["image"]) if is_own else images[service]
+        digest = (await fetch_image(engine, image))["Id"].removeprefix("sha256:")
+        members.append(structs.replace(spec, values=spec.values | {IMAGE_NAME: image, IMAGE_DIGEST: digest}))
+    return structs.replace(state, members=tuple(members))
+
+
+def _writable_mounts(model: ComposeModel) -> list[object]:
+    mounts = (one for service in model["services"].values() for one in service.get("volumes") or ())
+    return [model.get("volumes"), *(one for one in mounts if not one.get("read_only"))]
+
+
+async def fetch_image(engine: DockerEngine, image: str) -> Mapping[str, Any]:
+    """Return the Engine's description of an image, after pulling it if it is missing. Raises EnvironmentProblem."""
+    if await engine.get(f"/images/{image}/json") is None:
+        print_progress(f"pulling {image}")
+        env = build_docker_env(engine.variables)
+        await capture_output(("docker", "pull", "--", image), what=f"pulling {image}", env=env, within_s=IMAGE_TIMEOUT_S)
+    return dict((await engine.request("GET", f"/images/{image}/json")).json())
+
+
+def require_replaceable(containers: Mapping[str, Container], members: Collection[str]) -> None:
+    """Raise EnvironmentProblem if another container is bound to one that an upgrade would replace."""
+    for member in (name for name in members if name in containers):
+        for sidecar in (name for name, one in containers.items() if one.shares_a_namespace_of(containers[member])):
+            raise EnvironmentProblem(
+                f"{member} cannot be upgraded, because {sidecar} shares a namespace of its container",
+                hint=f"let {member} join the namespace of {sidecar} instead",
+            )

@@ -1,0 +1,217 @@
+"""Changes the image from which a member's next pod is created, without starting a rollout.
+
+A StatefulSet gets the update strategy ``OnDelete``. A Deployment is paused, and its ReplicaSet's template is changed. The undo
+record is an annotation on the workload, because an irreversible upgrade outlasts the run's Lease.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Mapping
+from typing import Any, Final
+
+import msgspec
+from msgspec import Struct, structs
+
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import LABEL_PREFIX, ActionContext, fail_after
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+    PODS,
+    REPLICA_SETS,
+    WORKLOADS,
+    KubeObject,
+    dig,
+    name_of,
+)
+from meshkit_chaos.environments.kinds.kubernetes.member_pods import default_container
+from meshkit_chaos.environments.version_overrides import images_at_version
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults.member_action_types import Version
+from meshkit_chaos.run_journal.events import MemberUp
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import MemberGroup
+
+_ANNOTATION: Final = f"{LABEL_PREFIX}upgrade"
+_CONTAINER_LISTS: Final = ("containers", "initContainers")
+_POLL_INTERVAL_S: Final = 0.1
+_NO_ROLLOUT: Final[dict[str, KubeObject]] = {
+    "statefulset": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": None}},
+    "deployment": {"paused": True},
+}
+
+
+class _Upgrade(Struct, frozen=True, kw_only=True):
+    """One workload's images in both versions, the containers that use them, and its settings before the upgrade.
+
+    ``old_in_pods`` differs from ``old`` if an admission webhook rewrites images.
+    """
+
+    old: str
+    new: str
+    containers: dict[str, list[str]]
+    rollout: dict[str, Any] = {}
+    old_in_pods: str = ""
+    replica_set: str = ""
+
+    def template(self, version: Version) -> KubeObject:
+        """Return the patch of a ``spec`` that sets a version's image."""
+        image = self.old if version == "old" else self.new
+        pod = {key: [{"name": name, "image": image} for name in names] for key, names in self.containers.items() if names}
+        return {"template": {"spec": pod}}
+
+
+class PodVersions:
+    """Selects the version of the members' next pods, and finds the pods that were upgraded."""
+
+    def __init__(self, scope: ActionContext, description: EnvironmentDescription) -> None:
+        self._scope, self._description = scope, description
+        self._groups = [one for one in scope.mesh.groups if one.members[0] not in description.dependency_names]
+        self._planned: dict[MemberGroup, _Upgrade] = {}
+        self._new_digests: dict[str, str] = {}
+        self._selected: set[str] = set()
+
+    def use_old_version(self, manifests: Iterable[KubeObject]) -> None:
+        """Put the old version's image into the manifests that are about to be created."""
+        by_name = {(one["kind"], name_of(one)): one for one in manifests}
+        workloads = {group: by_name[WORKLOADS[group.kind].kind, group.workload] for group in self._groups}
+        self._plan(workloads)
+        for group, upgrade in self._planned.items():
+            for key, names in upgrade.containers.items():
+                for container in (one for one in _containers(workloads[group], key) if one["name"] in names):
+                    container["image"] = upgrade.old
+
+    def _plan(self, workloads: Mapping[MemberGroup, KubeObject]) -> None:
+        images = {group.label: _image_of(workload, group) for group, workload in workloads.items()}
+        old, new = images_at_version(self._description, "old", images), images_at_version(self._description, "new", images)
+        for group, workload in workloads.items():
+            containers = {
+                key: [one["name"] for one in _containers(workload, key) if one.get("image") == images[group.label]]
+                for key in _CONTAINER_LISTS
+            }
+            self._planned[group] = _Upgrade(old=old[group.label], new=new[group.label], containers=containers)
+
+    async def prepare(self) -> None:
+        """Note the workloads' current settings. Raises EnvironmentProblem if their pods could not be restored from them."""
+        workloads = {group: await self._scope.api.get(self._path(group)) for group in self._groups}
+        if not self._planned:
+            self._plan(workloads)
+        for group, workload in workloads.items():
+            pods = [await self._scope.pods.require_pod(member) for member in group.members]
+            if self._scope.mesh.deploy is None and dig(workload, "status.updatedReplicas", 0) < len(pods):
+                raise EnvironmentProblem(f"{group.label} has pods of an earlier revision", hint="finish its rollout first")
+            self._planned[group] = structs.replace(
+                self._planned[group],
+                rollout={key: workload["spec"].get(key) for key in _NO_ROLLOUT[group.kind]},
+                old_in_pods=pods[0].image,
+                replica_set=pods[0].raw["metadata"]["ownerReferences"][0]["name"] if group.kind == "deployment" else "",
+            )
+
+    async def select(self, member: str, version: Version) -> None:
+        """Suspend the rollouts of a member's workload, and set the image of its next pod."""
+        group = self._scope.mesh.group_of(member)
+        upgrade = (await self._read_records()).get(group) or self._planned[group]
+        if await self._was_changed_outside(group, upgrade):
+            raise EnvironmentProblem(f"the image of {group.label} was changed from outside the run")
+        record = {"annotations": {_ANNOTATION: msgspec.json.encode(upgrade).decode()}}
+        await self._patch(self._path(group), {"metadata": record, "spec": _NO_ROLLOUT[group.kind]})
+        await self._patch(self._template_path(group, upgrade), {"spec": upgrade.template(version)})
+        self._selected.add(member)
+
+    def is_changing(self, member: str) -> bool:
+        """Return whether a version was selected for a member whose pod has not been stopped since."""
+        return member in self._selected
+
+    async def delete_if_broken(self, member: str) -> bool:
+        """Delete the pod of a member that changes versions and is not ready, which a stop would leave in place."""
+        scope, selected = self._scope, member in self._selected
+        self._selected.discard(member)
+        if not selected or (pod := (await scope.pods.fetch_pods()).get(member)) is None or pod.ready:
+            return False
+        scope.incidents.expect_deletion(pod)
+        await scope.api.delete(pod.path, uid=pod.uid)
+        async with fail_after(scope.stop_within, f"pod {pod.name} was not deleted"):
+            await scope.api.wait_for_object(
+                PODS.path(scope.namespace), pod.name, lambda now: dig(now, "metadata.uid") != pod.uid
+            )
+        return True
+
+    async def describe_new_version(self, old: MemberUp) -> MemberUp:
+        """Return a member with its new image, whose digest is known once a node has started a container from it."""
+        upgrade = self._planned.get(self._scope.mesh.group_of(old.name))
+        if upgrade is None or upgrade.old == upgrade.new:
+            return old
+        for member, pod in self._scope.pods.last.items():
+            own = self._planned.get(self._scope.mesh.group_of(member))
+            if own is not None and pod.image != own.old_in_pods and pod.image_digest:
+                self._new_digests.setdefault(own.new, pod.image_digest)
+        return structs.replace(old, binary=upgrade.new, binary_digest=self._new_digests.get(upgrade.new, ""))
+
+    async def find_upgraded_members(self) -> tuple[str, ...]:
+        """Return the members whose pod has the new image, or is being replaced and may get it."""
+        records = await self._read_records()
+        pods = await self._scope.pods.fetch_pods() if records else {}
+        return tuple(
+            member
+            for group, upgrade in records.items()
+            for member in group.members
+            if (pod := pods.get(member)) is None or pod.terminating or pod.image != upgrade.old_in_pods
+        )
+
+    async def require_finished(self) -> None:
+        """Raise EnvironmentProblem if an earlier run has left an upgrade."""
+        for group in await self._read_records():
+            raise EnvironmentProblem(
+                f"an earlier run left {group.label} in the middle of an upgrade, with its rollouts suspended",
+                hint=f"run `meshkit-chaos recover --env {self._description.path}`, with --accept to keep the new version",
+            )
+
+    async def finish(self) -> None:
+        """Resume the rollouts of each workload, with the new image if any of its pods still has that."""
+        upgraded, no_record = set(await self.find_upgraded_members()), {"metadata": {"annotations": {_ANNOTATION: None}}}
+        for group, upgrade in (await self._read_records()).items():
+            template = upgrade.template("old" if upgraded.isdisjoint(group.members) else "new")
+            spec = upgrade.rollout | ({} if await self._was_changed_outside(group, upgrade) else template)
+            replica_set = self._template_path(group, upgrade)
+            has_replica_set = upgrade.replica_set and await self._scope.api.find(replica_set)
+            if has_replica_set:
+                await self._patch(replica_set, {"spec": upgrade.template("old")})
+            await self._patch(self._path(group), no_record | {"spec": spec})
+            if has_replica_set:  # Kubernetes copies a Deployment's annotations there
+                await self._patch(replica_set, no_record)
+
+    async def _was_changed_outside(self, group: MemberGroup, upgrade: _Upgrade) -> bool:
+        expected = {upgrade.old} if upgrade.replica_set else {upgrade.old, upgrade.new}
+        return _image_of(await self._scope.api.get(self._path(group)), group) not in expected
+
+    async def _read_records(self) -> dict[MemberGroup, _Upgrade]:
+        records = {}
+        for group in self._groups:
+            if text := dig(await self._scope.api.find(self._path(group)), "metadata.annotations", {}).get(_ANNOTATION):
+                try:
+                    records[group] = msgspec.json.decode(text, type=_Upgrade)
+                except msgspec.MsgspecError as error:
+                    message = f"the annotation {_ANNOTATION} of {group.label} cannot be read: {error}"
+                    raise EnvironmentProblem(message, hint="apply your manifests again, then delete the annotation") from None
+        return records
+
+    async def _patch(self, path: str, body: KubeObject) -> None:
+        """Change a workload, and wait for its controller, which could otherwise create a pod from the earlier template."""
+        found = await self._scope.api.patch(path, body)
+        async with fail_after(self._scope.action_timeout, f"Kubernetes did not process the change of {name_of(found)}"):
+            while dig(found, "status.observedGeneration", 0) < found["metadata"]["generation"]:
+                await asyncio.sleep(_POLL_INTERVAL_S)
+                found = await self._scope.api.get(path)
+
+    def _path(self, group: MemberGroup) -> str:
+        return WORKLOADS[group.kind].path(self._scope.namespace, group.workload)
+
+    def _template_path(self, group: MemberGroup, upgrade: _Upgrade) -> str:
+        return REPLICA_SETS.path(self._scope.namespace, upgrade.replica_set) if upgrade.replica_set else self._path(group)
+
+
+def _containers(workload: KubeObject, key: str) -> list[KubeObject]:
+    return list(dig(workload, f"spec.template.spec.{key}", ()))
+
+
+def _image_of(workload: KubeObject, group: MemberGroup) -> str:
+    name = group.container or default_container(workload)
+    return next((str(one.get("image", "")) for one in _containers(workload, "containers") if one["name"] == name), "")

@@ -1,0 +1,117 @@
+"""Records the digests of both versions of an upgrade, and checks that each member runs the requested one."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable, Mapping
+from typing import Final
+
+from msgspec import UNSET, structs
+
+from meshkit_chaos.environments.protocol import ChangesVersions, Environment
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults.member_action_types import LeverCall, MemberState, SelectVersion
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.plan.upgrade_steps import upgrade_nodes
+from meshkit_chaos.run.fault_rollback_verification import ANY_DIGEST
+from meshkit_chaos.run_journal import events as ev
+
+_SAME_DIGEST_HINT: Final = (
+    "name another version under `upgrade`; if members run an interpreter or a wrapper, list their code under `binaries`"
+)
+
+
+class VersionTracker:
+    """Follows the versions of one run's members. It does nothing in a simulation, or in a run without an upgrade."""
+
+    def __init__(self, plan: Plan, environment: Environment, emit: Callable[[ev.AnyEvent], None]) -> None:
+        self._environment, self._emit = environment, emit
+        self._targets = {node.step.target.names[0] for node in upgrade_nodes(plan.nodes)}
+        self._source = environment if self._targets and isinstance(environment, ChangesVersions) else None
+        self._old: dict[str, ev.MemberUp] = {}
+        self._new: dict[str, ev.MemberUp] = {}
+        self._recorded: ev.VersionsIdentified | None = None
+        self._seen_as: dict[str, str] = {}
+        """The digest that was observed for each expected one. They differ if a wrapper script starts the program."""
+        self._moved: dict[str, MemberState | None] = {}
+        """Each member's state after its last change of version, or None if that change was not confirmed."""
+
+    @property
+    def has_moved_members(self) -> bool:
+        return bool(self._moved)
+
+    async def identify(self) -> None:
+        """Record both versions before any upgrade, so that even a new version that cannot start gets the result."""
+        if self._source is not None:
+            self._old = {one.name: one for one in await self._environment.members()}
+            await self.update_record()
+
+    async def update_record(self) -> None:
+        """Record the versions again if more has become known, such as the digest of an image that a node has pulled."""
+        if self._source is None or not self._old:
+            return
+        for name, old in self._old.items():
+            self._new.setdefault(name, structs.replace(old, binary_digest="", executable=None))
+            with contextlib.suppress(EnvironmentProblem):
+                self._new[name] = await self._source.member_versions.describe_new_version(old)
+        new = tuple(structs.replace(one, binary_digest=self._new_digest(name)) for name, one in self._new.items())
+        event = ev.VersionsIdentified(old=tuple(self._old.values()), new=new, release=self._source.old_release)
+        if event != self._recorded:
+            self._recorded = event
+            self._emit(event)
+
+    def _new_digest(self, member: str) -> str:
+        expected = self._new[member].binary_digest
+        return self._seen_as.get(expected, expected) if expected else ""
+
+    def _is_unchanged(self, member: str) -> bool:
+        return member in self._old and self._new[member].binary_digest == self._old[member].binary_digest
+
+    def begin(self, calls: Iterable[LeverCall]) -> None:
+        """Note the members that are about to change versions. Raises EnvironmentProblem if the versions are the same."""
+        for call in self._selections(calls):
+            if call.member not in self._old:
+                raise EnvironmentProblem(f"the old version of {call.member} is unknown, because it was down before the faults")
+            if all(map(self._is_unchanged, self._targets)):
+                digest = self._old[call.member].binary_digest[:12]
+                raise EnvironmentProblem(f"both versions have the same digest ({digest})", hint=_SAME_DIGEST_HINT)
+            self._moved[call.member] = None
+
+    def confirm(self, calls: Iterable[LeverCall], states: Mapping[str, MemberState]) -> dict[str, str]:
+        """Return a reason for each member that does not run the version that ``calls`` selected."""
+        problems = {}
+        for call in self._selections(calls):
+            member, state = call.member, states[call.member]
+            is_old = state.binary_digest == self._old[member].binary_digest
+            if not state.binary_digest:
+                problems[member] = "its digest cannot be read" if state.up else "the member did not come back"
+            elif call.version == "old" and not is_old:
+                problems[member] = f"it runs {state.binary_digest[:12]}, which is not the old version"
+            elif call.version == "new" and is_old and not self._is_unchanged(member):
+                problems[member] = f"both versions have the same digest ({state.binary_digest[:12]}); {_SAME_DIGEST_HINT}"
+            else:
+                self._moved[member] = state
+                if call.version == "new":
+                    self._seen_as[self._new[member].binary_digest] = state.binary_digest
+        return problems
+
+    def note_restored(self) -> None:
+        """Note that every member has its first version again."""
+        self._moved.clear()
+
+    def _selections(self, calls: Iterable[LeverCall]) -> list[SelectVersion]:
+        return [call for call in calls if isinstance(call, SelectVersion) and self._source is not None]
+
+    def expected_states(self, before: dict[str, MemberState] | None) -> dict[str, MemberState] | None:
+        """Return the fingerprint that the members must match while they keep their versions."""
+        if before is None:
+            return None
+        return before | {
+            name: structs.replace(
+                before[name],
+                binary_digest=state.binary_digest if state else ANY_DIGEST,
+                configuration_digest=state.configuration_digest if state else ANY_DIGEST,
+                settings=UNSET,
+            )
+            for name, state in self._moved.items()
+        }
