@@ -36,8 +36,9 @@ from meshkit_chaos.errors import (
     JournalDamaged,
     UsageError,
 )
+from meshkit_chaos.execution.busy_retry import retry_while_busy
 from meshkit_chaos.execution.environment_ids import choose_environment_id, find_namesakes, identify_system, registered_system
-from meshkit_chaos.execution.persistent_environment_runs import attach_environment, retry_while_busy
+from meshkit_chaos.execution.persistent_environment_runs import attach_environment
 from meshkit_chaos.judge.final_environment_state import determine_environment_state
 from meshkit_chaos.logs import logger
 from meshkit_chaos.run.fault_rollback_verification import BUILD_DIFFERENCES, SETTING_DIFFERENCE

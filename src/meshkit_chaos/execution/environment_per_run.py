@@ -34,6 +34,7 @@ from meshkit_chaos.environments.member_log_collection import LOGS
 from meshkit_chaos.environments.protocol import Environment, asked_from
 from meshkit_chaos.environments.secret_resolution_and_redaction import NULL_REDACTOR, Redactor, Secrets
 from meshkit_chaos.environments.shared_template_variables import platform_name, with_variables
+from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.prometheus_grafana_setup import build_grafana_annotator, build_metrics_connection
@@ -44,6 +45,7 @@ from meshkit_chaos.metric_collection.overlapping_pods import HasOverlappingPods
 from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
 from meshkit_chaos.network.member_http_clients import require_usable_certificates
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.run.child_process_execution import run_in_process
 from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
 from meshkit_chaos.run.state_machine_event_loop import CollectLogs
@@ -198,6 +200,12 @@ class TargetOrderFields(TypedDict):
     follow_up: NotRequired[FollowUpCommand]
 
 
+def _find_last_release(description: EnvironmentDescription) -> EnvironmentDescription:
+    from meshkit_chaos.execution.last_release import with_last_release  # noqa: PLC0415  # start-up time
+
+    return with_last_release(description)
+
+
 class DeployedRunTarget:
     """An executor of scenario runs that deploys a new environment for each run and removes it afterwards.
 
@@ -211,6 +219,7 @@ class DeployedRunTarget:
         observers: RunObservers,
         *,
         deploy_error: CannotRun | None = None,
+        find_release: Callable[[EnvironmentDescription], EnvironmentDescription] = _find_last_release,
     ) -> None:
         self.description = with_variables(description, variables)  # reject an invalid --var before anything starts
         self.description = load_driver(description).complete_description(self.description)
@@ -218,6 +227,8 @@ class DeployedRunTarget:
         self._variables = variables
         self._observers = observers
         self._deploy_error = deploy_error
+        self._find_release = find_release
+        self._with_release: EnvironmentDescription | CannotRun | None = None
         self._support_checked = False
         self._allowed_commands: Allowlist = NO_COMMANDS
         require_usable_certificates(description.tls, Path(description.path).parent)
@@ -230,9 +241,11 @@ class DeployedRunTarget:
 
         Raises CannotRun if there are any and ``allow`` is false.
         """
-        self._allowed_commands = grant_commands(
-            (*environment_commands(self.description, used_by=scenarios), *scenario_commands(scenarios)), allow=allow
-        )
+        uses = (*environment_commands(self.description, used_by=scenarios), *scenario_commands(scenarios))
+        if settings_of(self.description, "old").release and any(map(has_upgrade, scenarios)):
+            binaries = self.description.binaries.values()
+            uses += tuple(CommandUse(f"the last release, build of {one.name}", one.build) for one in binaries if one.build)
+        self._allowed_commands = grant_commands(uses, allow=allow)
 
     def execute(self, plan: Plan, run: ScheduledRun) -> None:
         """Check that this machine supports the environment and the plan, and execute one run in a child process."""
@@ -243,13 +256,25 @@ class DeployedRunTarget:
             driver.require_deployable(self.description)
             self._support_checked = True
         require_supported_faults(plan)
-        self._observers.run_in_process(partial(self._deploy_and_run, plan, run), run)
+        self._observers.run_in_process(partial(self._deploy_and_run, self._description_for(plan), plan, run), run)
 
-    def _deploy_and_run(self, plan: Plan, run: ScheduledRun) -> None:
+    def _description_for(self, plan: Plan) -> EnvironmentDescription:
+        """Return the environment to deploy. The last release is looked up once, and only if a scenario upgrades from it."""
+        if not (settings_of(self.description, "old").release and has_upgrade(plan.scenario)):
+            return self.description
+        try:
+            self._with_release = self._with_release or self._find_release(self.description)
+        except CannotRun as error:
+            self._with_release = error
+        if isinstance(self._with_release, CannotRun):
+            raise self._with_release
+        return self._with_release
+
+    def _deploy_and_run(self, description: EnvironmentDescription, plan: Plan, run: ScheduledRun) -> None:
         """Deploy the environment, execute one run on it, and tear it down."""
         driver, clock = load_driver(self.description), SystemClock()
         request = _build_environment_request(
-            self.description, run, variables=self._variables, allowed_commands=self._allowed_commands
+            description, run, variables=self._variables, allowed_commands=self._allowed_commands
         )
         environment = driver.prepare_deployment(replace(request, plan=plan))
         run_request = build_run_request(

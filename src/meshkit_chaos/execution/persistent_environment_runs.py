@@ -8,10 +8,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from pathlib import Path
-from typing import TypeVar
 
 from meshkit_chaos.campaign.scenario_loop import RunRequest
 from meshkit_chaos.clock import SystemClock, ulid
@@ -27,7 +25,8 @@ from meshkit_chaos.environments.kinds.driver import (
 from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.protocol import MustBeClaimed
 from meshkit_chaos.environments.state_directory import EnvironmentState, OpenRun, Quarantine
-from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentBusy, EnvironmentDirty, JournalDamaged, JournalUnwritable
+from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, JournalDamaged, JournalUnwritable
+from meshkit_chaos.execution.busy_retry import retry_while_busy
 from meshkit_chaos.execution.environment_ids import choose_environment_id, identify_system, lock_registry, registered_system
 from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_request, grant_commands
 from meshkit_chaos.logs import logger
@@ -47,8 +46,6 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
-
-T = TypeVar("T")
 
 
 class PersistentRunTarget:
@@ -285,23 +282,6 @@ def _register(
 def _lock_environment(folder: Path, wait: Duration) -> int:
     """Lock an environment's state directory, waiting up to ``wait``, and return the lock's file descriptor."""
     return retry_while_busy(lambda: env_state.take_lease(folder, holder="another run of this user"), wait)
-
-
-def retry_while_busy(operation: Callable[[], T], wait: Duration, *, interval_s: float = 0.2) -> T:
-    """Return the result of ``operation``, retrying on EnvironmentBusy. The error is raised once ``wait`` has passed."""
-    clock = SystemClock()
-    deadline = clock.monotonic_ns() + wait.ns
-    warned = False
-    while True:
-        try:
-            return operation()
-        except EnvironmentBusy as error:
-            if clock.monotonic_ns() >= deadline:
-                raise
-            if not warned:
-                logger.warning(f"{error.message}; waiting for up to {wait}")
-            warned = True
-            time.sleep(interval_s)
 
 
 def _require_clean(folder: Path, environment_id: str) -> None:

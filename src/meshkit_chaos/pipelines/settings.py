@@ -61,6 +61,8 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     run_secrets: tuple[str, ...] = ()
     lfs: bool = False
     submodules: bool = False
+    needs_tags: bool = False
+    """Whether an environment upgrades from the last release, which is found in the git history."""
 
     @property
     def bisect_minutes(self) -> int:

@@ -51,6 +51,7 @@ def add_pack_files(draft: Draft, pack: Pack, adapt: Callable[[Draft], None]) -> 
     files = pack.read_files()
     draft.base = f"{pack.name}-base.yaml"
     draft.files = {name: text for name, text in files.items() if re.fullmatch(r"chaos-scenarios[\w-]*\.yaml", name)}
+    draft.files.pop("chaos-scenarios-upgrade.yaml", None)  # the user's files name only one version
     rewrite(draft, r"^environment: .*", f"environment: {ENVIRONMENT_FILE}")
     rewrite(draft, r" +needs root, or user namespaces$", "")
     draft.notes.append(f"the roles and the readiness check are those of the pack, in {draft.base}")

@@ -37,6 +37,8 @@ dependencies: # your shared lease store: MeshKit ships only an in-memory store, 
       tcp: {address: "${member.host}:${member.port.main}", send: "PING\r\n", expect: "+PONG"}
       within: 10s
 
+upgrade: {from: last-release} # the newest git tag, such as v1.4.2, that builds to another binary
+
 members: {count: 5, name: "node-${index}"}
 ports: [gossip, control, metrics]
 certificates: {port: gossip} # each run issues certificates for mutual TLS

@@ -52,6 +52,8 @@ FAULTS = (
     "repeated-token",
     "late-writes",
 )
+WIRE_FORMAT = 1
+"""A node ignores gossip in another format. Change the number to see a release that cannot be rolled out."""
 SCOPE = "global-control"
 SNAPSHOT, OBSERVED, ELECTED, RENEWED, LOST, EXPIRED, STEPPED_DOWN = range(7)
 TRANSITIONS = ("snapshot", "observed", "elected", "renewed", "lost", "expired", "steppedDown")
@@ -241,13 +243,15 @@ class Gossip:
                 {"nodeId": name, "status": peer.status, "metadata": peer.metadata, "beat": peer.beat, "age": now - peer.seen}
                 for name, peer in self.peers.items()
             ]
-        return json.dumps({"sender": self.name, "members": members}).encode()
+        return json.dumps({"format": WIRE_FORMAT, "sender": self.name, "members": members}).encode()
 
     def take(self, message: dict[str, Any], rtt: float | None = None) -> None:
         """Merge a received gossip message into the membership view, and record the sender's round-trip time in ms.
 
         A node counts as seen when its heartbeat has increased, whichever peer reports that.
         """
+        if message.get("format", 1) != WIRE_FORMAT:
+            return
         now = time.monotonic()
         with self.lock:
             for entry in message["members"]:

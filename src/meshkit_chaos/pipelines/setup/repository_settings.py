@@ -1,4 +1,4 @@
-"""Complete the pipeline settings with what the repository's files require: secrets, Git LFS and submodules."""
+"""Complete the pipeline settings with what the repository's files require: secrets, Git LFS, submodules and tags."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec import structs
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.git import git_output
-from meshkit_chaos.input_files import read_document
+from meshkit_chaos.input_files import load_environment_if_valid, read_document
 from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform
 from meshkit_chaos.pipelines.settings import PipelineSettings, validate_settings
 from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets, load_route_secrets
@@ -37,12 +37,18 @@ def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapp
         tickets=platform.job_token in channels,
         run_secrets=run_secrets,
         lfs=bool(git_output(folder, "grep", "--untracked", "-l", "filter=lfs", "--", ":(glob)**/.gitattributes")),
+        needs_tags=any(_upgrades_from_release(folder / name) for name in environments),
         submodules=(folder / ".gitmodules").is_file(),
         **(_follow_up_schedules(project.schedule) | {name: value for name, value in options.items() if value}),
     )
     _check_platform_support(platform, settings)
     _check_separate_secrets(settings)
     return validate_settings(settings)
+
+
+def _upgrades_from_release(path: Path) -> bool:
+    environment = load_environment_if_valid(path)
+    return bool(environment and environment.upgrade and environment.upgrade.old.release)
 
 
 def _follow_up_schedules(schedule: str) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """Upgrades the members of a project that is managed elsewhere, by giving each a copy of its container with the new image.
 
-The original container stays, stopped and renamed, so that a rollback restores it exactly. The copy's labels are the undo record.
+The original stays, stopped and renamed, so that a rollback restores it exactly. The copy's labels are the undo record.
 """
 
 from __future__ import annotations

@@ -1,0 +1,134 @@
+"""Finds and builds the release from which an upgrade starts."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final, NoReturn
+
+import platformdirs
+from msgspec import structs
+
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.commit_builds.build_cache import BuildCache, derive_recipe
+from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.git_repository import SourceRepository
+from meshkit_chaos.commit_builds.release_tags import list_releases
+from meshkit_chaos.commit_builds.worktrees import open_worktrees
+from meshkit_chaos.environments.kinds.driver import load_driver
+from meshkit_chaos.environments.shared_template_variables import environment_values
+from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.version_overrides import at_version, settings_of
+from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
+from meshkit_chaos.execution.busy_retry import retry_while_busy
+from meshkit_chaos.git import git_output
+from meshkit_chaos.logs import logger
+from meshkit_chaos.native_binaries.binary_requirement_verification import digest_of
+from meshkit_chaos.native_binaries.directory_content import hash_content, list_build
+from meshkit_chaos.scenario.binary_references import binaries_used_by
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.slo import Duration
+
+_MAX_RELEASES: Final = 10
+_CACHE_WAIT: Final = Duration(3600 * 10**9)
+
+
+def with_last_release(description: EnvironmentDescription) -> EnvironmentDescription:
+    """Return the environment with the release before the checkout's build as its old version. Raises CannotRun."""
+    folder = Path(description.path).parent
+    try:
+        repository = SourceRepository.discover(folder)
+        head = repository.commit("HEAD")
+    except UsageError as error:
+        hint = "commit the project and tag a release, or name a build or an image in `upgrade.from`"
+        raise CannotRun(f"the last release cannot be found: {error.message}", hint=hint) from error
+    has_image = bool(settings_of(description, "old").image)
+    tags = _earlier_releases(description, repository, head, edited=not has_image and bool(repository.uncommitted_paths()))
+    if has_image:
+        return _with_old_version(description, release=tags[0])
+    cache = (
+        platformdirs.user_cache_path("meshkit-chaos")
+        / "releases"
+        / hashlib.sha256(os.fsencode(repository.root)).hexdigest()[:16]
+    )
+
+    def build() -> EnvironmentDescription:
+        recipe = derive_recipe(description, repository, folder=folder, commit=head)
+        with open_worktrees(cache, repository) as worktrees:
+            builds = BuildCache(cache, recipe, worktrees=worktrees, clock=SystemClock(), report=logger.info)
+            new = at_version(description, "new")
+            images = load_driver(new).build_images(new, str) if recipe.builds_images(repository) else {}
+            return _with_first_different(description, tags, builds, _hash_binaries(new), images)
+
+    try:
+        return retry_while_busy(build, _CACHE_WAIT)
+    except ChaosError as error:
+        hint = error.hint.partition("; if the source is in another")[0]  # `run` has no --source
+        raise CannotRun(f"the last release cannot be prepared: {error.message}", hint=hint) from error
+
+
+def with_release_before(description: EnvironmentDescription, *, commit: Commit, builds: BuildCache) -> EnvironmentDescription:
+    """Return the environment with the release before a commit's build as its old version. Raises CannotRun."""
+    tags, own = _earlier_releases(description, builds.repository, commit, edited=False), builds.get_or_build(commit)
+    if settings_of(description, "old").image:
+        return _with_old_version(description, release=tags[0])
+    return _with_first_different(description, tags, builds, own.digests, own.images)
+
+
+def _earlier_releases(
+    description: EnvironmentDescription, repository: SourceRepository, head: Commit, *, edited: bool
+) -> list[str]:
+    """Return the releases with other source than ``head``. A rebuild of the same source may have another digest by chance."""
+    tags = list_releases(repository, settings_of(description, "old").release, head=head)[:_MAX_RELEASES]
+    own, *trees = git_output(
+        repository.root, "rev-parse", f"{head.id}^{{tree}}", *(f"refs/tags/{tag}^{{tree}}" for tag in tags)
+    ).split()
+    return [tag for tag, tree in zip(tags, trees, strict=True) if edited or tree != own] or _no_other_release(tags)
+
+
+def _with_first_different(
+    description: EnvironmentDescription,
+    tags: list[str],
+    builds: BuildCache,
+    digests: Mapping[str, str],
+    images: Mapping[str, str],
+) -> EnvironmentDescription:
+    """Choose the first release in which the members have other binaries or images than the new version."""
+    used = binaries_used_by(*description.members)
+    for tag in tags:
+        commit = builds.repository.commit(f"refs/tags/{tag}")
+        build = builds.require_build(commit)
+        if build.images == images and all(digests[name] == digest for name, digest in build.digests.items() if name in used):
+            logger.info(f"skipping the release {tag}, which has the same digest as the new version")
+            continue
+        cached = builds.with_binaries_of(description, commit).binaries
+        binaries = {name: cached[name].path for name in build.digests} | settings_of(description, "old").binaries
+        return _with_old_version(description, release=tag, binaries=binaries, service_images=build.images)
+    _no_other_release(tags)
+
+
+def _no_other_release(tags: list[str]) -> NoReturn:
+    raise CannotRun(
+        f"there is no release to upgrade from: the new version is the same as {', '.join(tags)}",
+        hint="change the code first, or name another version in `upgrade.from`",
+    )
+
+
+def _hash_binaries(description: EnvironmentDescription) -> dict[str, str]:
+    digests, values = {}, environment_values(description, {})
+    for name in binaries_used_by(*description.members):
+        binary = description.binaries[name]
+        path = Path(description.path).parent / render(binary.path, values)
+        if not path.exists():
+            hint = f"build it with `meshkit-chaos native build --env {description.path} --allow-commands`"
+            raise CannotRun(f"the new version's binary {name} is missing at {path}", hint=hint)
+        digests[name] = hash_content(list_build(path, is_source=not binary.build)) if path.is_dir() else digest_of(path)
+    return digests
+
+
+def _with_old_version(description: EnvironmentDescription, **fields: object) -> EnvironmentDescription:
+    assert description.upgrade
+    old = structs.replace(description.upgrade.old, **fields)
+    return structs.replace(description, upgrade=structs.replace(description.upgrade, old=old))

@@ -1,0 +1,16 @@
+# Scenario tests. Each test simulates a behaviour of the system and checks the verdict. No real processes are started.
+#   meshkit-chaos test chaos-scenarios-upgrade.test.yaml --strict
+version: 1
+scenarios: chaos-scenarios-upgrade.yaml
+probes: {all-healthy: member}
+
+tests:
+  - {scenario: new-version, world: {leader back after: 1s}, expect: pass}
+  - name: acknowledged writes are lost
+    scenario: new-version
+    world: {leader back after: 1s, writes are lost: {from: 2s, for: 3s}}
+    expect: {verdict: fail, objective: consistent-register}
+
+  - {scenario: mixed-leader-killed, world: {leader back after: 1s}, expect: pass}
+  - {scenario: early-rollback, world: {leader back after: 1s}, expect: pass}
+  - {scenario: late-rollback, world: {leader back after: 1s}, expect: pass}

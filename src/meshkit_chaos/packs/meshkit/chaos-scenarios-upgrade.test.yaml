@@ -1,0 +1,24 @@
+# Scenario tests. Each test simulates a behaviour of the system and checks the verdict. No real processes are started.
+#   meshkit-chaos test chaos-scenarios-upgrade.test.yaml --strict
+version: 1
+scenarios: chaos-scenarios-upgrade.yaml
+probes: {one-leader: leader}
+series:
+  'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {0s: 5}, by: each}
+
+tests:
+  - {scenario: new-version, world: {leader back after: 1s}, expect: pass}
+  - name: the two versions do not hear each other
+    scenario: new-version
+    world:
+      leader back after: 1s
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {1s: 1, 25s: 5}, by: each}}
+    expect: {verdict: fail, objective: recover-all-alive}
+
+  - {scenario: mixed-leader-crashed, world: {leader back after: 4s}, expect: pass}
+
+  - {scenario: rollback, world: {leader back after: 1s}, expect: pass}
+  - name: a drained leader keeps its lease
+    scenario: rollback
+    world: {leader back after: 5s}
+    expect: {verdict: fail, objective: stay-one-leader}
