@@ -222,7 +222,8 @@ def _write_project(folder: Path, files: dict[str, str]) -> list[str]:
 
 def _format_project_file(files: dict[str, str]) -> str:
     """Return the text of a project file that lists the scenario and test files among ``files``."""
-    names = sorted((name for name in files if name.startswith("chaos-scenarios")), key=len)
+    # Upgrades need a second version, which a new project does not have yet.
+    names = sorted((name for name in files if name.startswith("chaos-scenarios") and "-upgrade." not in name), key=len)
     tests = [name for name in names if name.endswith(".test.yaml")]
     keys = {"scenarios": [name for name in names if name not in tests], "tests": tests, "policy": POLICY}
     keys = {key: value for key, value in keys.items() if value}

@@ -85,7 +85,9 @@ def _earlier_releases(
     own, *trees = git_output(
         repository.root, "rev-parse", f"{head.id}^{{tree}}", *(f"refs/tags/{tag}^{{tree}}" for tag in tags)
     ).split()
-    return [tag for tag, tree in zip(tags, trees, strict=True) if edited or tree != own] or _no_other_release(tags)
+    if earlier := [tag for tag, tree in zip(tags, trees, strict=True) if edited or tree != own]:
+        return earlier
+    raise _no_other_release(tags)
 
 
 def _with_first_different(
@@ -106,11 +108,11 @@ def _with_first_different(
         cached = builds.with_binaries_of(description, commit).binaries
         binaries = {name: cached[name].path for name in build.digests} | settings_of(description, "old").binaries
         return _with_old_version(description, release=tag, binaries=binaries, service_images=build.images)
-    _no_other_release(tags)
+    raise _no_other_release(tags)
 
 
-def _no_other_release(tags: list[str]) -> NoReturn:
-    raise CannotRun(
+def _no_other_release(tags: list[str]) -> CannotRun:
+    return CannotRun(
         f"there is no release to upgrade from: the new version is the same as {', '.join(tags)}",
         hint="change the code first, or name another version in `upgrade.from`",
     )

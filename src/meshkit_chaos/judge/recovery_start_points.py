@@ -6,6 +6,9 @@ occurred, or was never acknowledged or reverted. Missing data never counts as go
 
 from __future__ import annotations
 
+import math
+from collections.abc import Collection
+from meshkit_chaos.faults.upgrade import UPGRADE
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, assert_never
@@ -87,7 +90,10 @@ def find_origins(record: Record, objective: Objective, objectives: Sequence[Obje
     if isinstance(first, str):
         return (first,)
     if objective.type.starts_at == "revert":
-        return (first, *_earlier_repetitions(first, tuple(windows.values())))
+        repetitions = {node for node in windows if step_of(node) == step_of(first.node)}
+        if objective.after is None and windows[first.node].fault == UPGRADE.kind:
+            repetitions |= _undisturbed_upgrades(tuple(windows.values()))
+        return (first, *_earlier_repetitions(first, tuple(windows.values()), repetitions))
     counted = injections_evaluated_by(objective, objectives or (objective,), tuple(windows))
     return (first, *(_injection_origin(windows[node]) for node in counted if node != first.node))
 
@@ -107,14 +113,27 @@ def steps_left_to_others(record: Record, objective: Objective, objectives: Seque
     return tuple(dict.fromkeys(step_of(node) for node in alone if node not in judged))
 
 
-def _earlier_repetitions(last: Origin, windows: Sequence[FaultWindow]) -> Iterator[Origin]:
+def _undisturbed_upgrades(windows: Sequence[FaultWindow]) -> set[str]:
+    """Return the upgrades of members during which no other fault was active.
+
+    All steps of an upgrade count as one rollout. Its last step alone would miss an outage that only a mixed cluster has.
+    """
+    others = [(one.intended, one.reverted or math.inf) for one in windows if one.fault != UPGRADE.kind]
+    return {
+        one.node
+        for one in windows
+        if one.fault == UPGRADE.kind and not any(start <= (one.reverted or math.inf) and one.intended < end for start, end in others)
+    }
+
+
+def _earlier_repetitions(last: Origin, windows: Sequence[FaultWindow], repetitions: Collection[str]) -> Iterator[Origin]:
     """Yield a recovery time's starting point for each earlier repetition of the step whose final revert is ``last``.
 
     Measuring after every repetition detects one slow member in a rolling restart.
     """
     for window in windows:
         if (
-            step_of(window.node) != step_of(last.node)
+            window.node not in repetitions
             or window.node == last.node
             or isinstance(origin := _revert_origin([window]), str)
         ):

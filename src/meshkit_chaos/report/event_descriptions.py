@@ -5,6 +5,7 @@ Each event gets a label, a text and an importance. Events of unknown kinds are d
 
 from __future__ import annotations
 
+from meshkit_chaos.faults.member_action_types import SelectVersion
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Literal
 
@@ -112,6 +113,7 @@ def describe_fault(event: ev.FaultIntended, roles_by_node: Mapping[str, str]) ->
         + (f" ({role})" if role else "")
         + describe_link_policy(event.calls)
         + _describe_condition(event.calls)
+        + "".join(f" to the {call.version} version" for call in event.calls if isinstance(call, SelectVersion))
     )
 
 

@@ -10,7 +10,16 @@ tests:
     scenario: new-version
     world: {leader back after: 1s, writes are lost: {from: 2s, for: 3s}}
     expect: {verdict: fail, objective: consistent-register}
+  - name: the two versions cannot form a quorum
+    scenario: new-version
+    world: {out of order: {from: 100ms, for: 12s}}
+    expect: {verdict: fail, objective: stay-writes}
 
   - {scenario: mixed-leader-killed, world: {leader back after: 1s}, expect: pass}
+  - name: the two versions cannot elect a leader
+    scenario: mixed-leader-killed
+    world: {leader back after: 8s}
+    expect: {verdict: fail, objective: converge-one-leader}
+
   - {scenario: early-rollback, world: {leader back after: 1s}, expect: pass}
   - {scenario: late-rollback, world: {leader back after: 1s}, expect: pass}

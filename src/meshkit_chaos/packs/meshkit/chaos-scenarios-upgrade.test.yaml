@@ -14,11 +14,39 @@ tests:
       leader back after: 1s
       series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {1s: 1, 25s: 5}, by: each}}
     expect: {verdict: fail, objective: recover-all-alive}
+  - name: each version has its own leader
+    scenario: new-version
+    world: {leader back after: 1s, two leaders: {from: 4s, for: 2s}}
+    expect: {verdict: fail, objective: always-one-at-most}
+  - name: the new version starts its fence tokens again
+    scenario: new-version
+    world: {leader back after: 1s, token repeats: true}
+    expect: {verdict: fail, objective: consistent-lease}
+  - name: a drained leader keeps its lease during the upgrade
+    scenario: new-version
+    world: {leader back after: 5s}
+    expect: {verdict: fail, objective: stay-one-leader}
 
   - {scenario: mixed-leader-crashed, world: {leader back after: 4s}, expect: pass}
+  - name: the other version cannot read the lease
+    scenario: mixed-leader-crashed
+    world: {leader back after: 12s}
+    expect: {verdict: fail, objective: converge-one-leader}
+  - name: the crashed node does not find the other version
+    scenario: mixed-leader-crashed
+    world:
+      leader back after: 1s
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {20s: 2}, by: each}}
+    expect: {verdict: fail, objective: recover-all-alive}
 
   - {scenario: rollback, world: {leader back after: 1s}, expect: pass}
   - name: a drained leader keeps its lease
     scenario: rollback
     world: {leader back after: 5s}
     expect: {verdict: fail, objective: stay-one-leader}
+  - name: a node of the last release cannot rejoin
+    scenario: rollback
+    world:
+      leader back after: 1s
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {20s: 1, 42s: 5}, by: each}}
+    expect: {verdict: fail, objective: recover-all-alive}

@@ -161,7 +161,7 @@ class PodVersions:
         for group in await self._read_records():
             raise EnvironmentProblem(
                 f"an earlier run left {group.label} in the middle of an upgrade, with its rollouts suspended",
-                hint=f"run `meshkit-chaos recover --env {self._description.path}`, with --accept to keep the new version",
+                hint=f"run `meshkit-chaos recover {self._description.path}`, with --accept to keep the new version",
             )
 
     async def finish(self) -> None:

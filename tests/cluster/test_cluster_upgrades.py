@@ -1,0 +1,113 @@
+"""The upgrade fault on a real cluster, with only the rights that ``env rbac`` prints."""
+
+from __future__ import annotations
+
+import contextlib
+from meshkit_chaos.run.rollback_after_crash import read_events
+from meshkit_chaos.run_journal.events import WatchdogStarted
+import json
+import os
+import signal
+
+import pytest
+from cluster_access import eventually, output_of
+from echo_system import EchoSystem, container, workload
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
+SCRIPT = (
+    "V=$(cat /version); if [ $V = broken ] || { grep -q one-way /data/starts && [ $V != one-way ]; }; then "
+    "echo fatal: unreadable data; exit 1; fi; echo $V >> /data/starts; echo > /tmp/index.html; "
+    "trap exit TERM; httpd -p 8000 -h /tmp; sleep 9999 & wait"
+)
+ALL = {"fault": "upgrade", "target": {"share": "100%"}}
+ONE = {"fault": "upgrade", "target": {"count": 1}}
+BACK = ALL | {"with": {"to": "old"}}
+QUICK = {"scenario": {"rollback": {"within": "15s"}}, "ready": {"tcp": {"address": "${member.host}:8000"}, "within": "20s"}}
+
+
+def image(namespace, version: str) -> str:
+    return namespace.cluster.add_image(f"localhost/versioned:{version}", files={"/version": version})
+
+
+def start_system(namespace, kind: str = "StatefulSet") -> EchoSystem:
+    """Start two members of version 1, which append their version to one file at each start."""
+    data = {"name": "data", "hostPath": {"path": str(namespace.kubeconfig.parent / "data"), "type": "DirectoryOrCreate"}}
+    main = container(image=image(namespace, "1"), command=["sh", "-c", SCRIPT])
+    return EchoSystem(namespace, workload(main, kind=kind, volumes=[data]))
+
+
+def starts(system: EchoSystem) -> list[str]:
+    return (system.folder / "data/starts").read_text().split()
+
+
+def workloads(namespace) -> list:
+    found = namespace.get("statefulsets,deployments,replicasets")["items"]
+    return [(one["metadata"]["name"], one["metadata"].get("annotations"), one["spec"]) for one in found]
+
+
+@pytest.mark.parametrize("kind", ["StatefulSet", "Deployment"])
+def test_pods_are_replaced_one_at_a_time_and_the_workload_is_restored(namespace, kind):
+    """The cluster stays mixed during the wait, and no rollout follows the run."""
+    system = start_system(namespace, kind).describe(ONE, {"wait": "5s"}, BACK, ALL, upgrade={"to": {"image": image(namespace, "2")}})
+    before = workloads(namespace)
+    assert system.run("run") == 2
+    assert "--allow-upgrade" in system.output
+    assert system.run("run", "--allow-upgrade", "--out=out") == 0, system.output
+    assert workloads(namespace) == before
+    system.assert_nothing_left()
+    assert starts(system) == [*"11", "2", "1", *"22", *"11"]
+    (run,) = json.loads((system.folder / "out/verdict.json").read_bytes())["runs"]
+    old = namespace.get("pods")["items"][0]["status"]["containerStatuses"][0]["imageID"].rpartition(":")[2]
+    assert set(run["upgraded_from"].values()) == {old}
+    assert len(set(run["binaries"].values()) - {old, ""}) == 1
+
+
+def test_a_run_deploys_the_old_version_from_its_manifests(namespace):
+    """The manifests have the new version."""
+    system = start_system(namespace)
+    (system.folder / "echo.json").write_text(json.dumps(system.manifests[0]))
+    system.describe(ALL, namespace=None, deploy={"manifests": ["echo.json"]}, upgrade={"from": {"image": image(namespace, "0")}})
+    assert system.run("run") == 0, system.output
+    assert starts(system)[2:] == [*"00", *"11"]
+
+
+def test_a_new_version_that_crashes_fails_and_is_removed(namespace):
+    """The output quotes the container's error."""
+    system = start_system(namespace).describe(ALL, upgrade={"to": {"image": image(namespace, "broken")}}, **QUICK)
+    before = workloads(namespace)
+    assert system.run("run", "--allow-upgrade") == 1, system.output
+    assert "fatal: unreadable data" in system.output
+    assert workloads(namespace) == before
+    system.assert_nothing_left()
+
+
+def test_an_irreversible_upgrade_blocks_runs_until_it_is_accepted(namespace):
+    """Restoring the template would start a rollout of a version that cannot start."""
+    new = image(namespace, "one-way")
+    system = start_system(namespace).describe(ALL, upgrade={"to": {"image": new}}, **QUICK)
+    assert system.run("run", "--allow-upgrade") == 3, system.output
+    assert "the first version could not be restored" in system.output
+    assert system.run("run", "--allow-upgrade", "--wait=2m", MESHKIT_CHAOS_STATE=str(system.folder / "elsewhere")) == 2
+    assert "in the middle of an upgrade" in system.output
+    assert system.run("recover", "echo.yaml", "--accept", "--wait=2m") == 0, system.output
+    spec = namespace.get("statefulset", "echo")["spec"]
+    assert (spec["updateStrategy"]["type"], spec["template"]["spec"]["containers"][0]["image"]) == ("RollingUpdate", new)
+    namespace.wait_ready("statefulset/echo")
+
+
+@pytest.mark.parametrize("kind", ["StatefulSet", "Deployment"])
+def test_another_machine_restores_the_first_version(namespace, kind):
+    """The runner and its watchdog are killed while the cluster is mixed."""
+    system = start_system(namespace, kind).describe(ONE, {"wait": "1m"}, upgrade={"to": {"image": image(namespace, "2")}})
+    before, run = workloads(namespace), system.start("run", "--allow-upgrade", "--out=out")
+    system.wait_for_event("revert.done")
+    record = read_events(system.folder / "out/runs/trial/001")
+    os.kill(record.started.pid, signal.SIGSTOP)
+    os.kill(record.first(WatchdogStarted)[1].pid, signal.SIGKILL)
+    run.kill()
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(record.started.pid, signal.SIGKILL)
+    run.wait()
+    assert system.run("recover", "echo.yaml", "--wait=2m", MESHKIT_CHAOS_STATE=str(system.folder / "elsewhere")) == 0, system.output
+    assert (starts(system), workloads(namespace)) == ([*"11", "2", "1"], before)
+    system.assert_nothing_left()

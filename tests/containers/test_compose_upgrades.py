@@ -1,0 +1,120 @@
+"""The upgrade fault on a real Docker Engine, in a run's own project and in one that is already running."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+from pathlib import Path
+
+import pytest
+from lab_runs import wait_for
+from private_docker_engine import run_checked
+from small_compose_project import MESH, STAGING, mesh_of, running_project, write_project, write_scenario
+
+from meshkit_chaos.run_journal import events as ev
+
+pytestmark = [pytest.mark.lab, pytest.mark.slow]
+nightly = pytest.mark.nightly
+TWO = "{service: node, replicas: 2}"
+COMPOSE = """
+services:
+  node: {image: "local/versioned:${TAG:-1}", scale: 2, restart: always, environment: {OWN: kept}, networks: [front, back]}
+networks: {front: , back: }
+"""
+SCRIPT = (
+    "if grep -q one-way /data/starts && [ $V != one-way ]; then echo fatal: newer data; exit 1; fi; "
+    "echo -n $V-$OWN, >> /data/starts; cat /data/starts; echo; trap exit TERM; httpd -p 8080 -h /etc; sleep 9999 & wait"
+)
+ALL = "{fault: upgrade, target: {share: 100%}, with: {pause: 0s}}"
+ONE = "{fault: upgrade, target: {names: [node-1]}}"
+BACK = "{fault: upgrade, target: {share: 100%}, with: {to: old}}"
+RECOVERS = "{recover: answers, within: 6s, disturbance: optional}"
+
+
+def write_dockerfile(folder: Path, version: str) -> None:
+    folder.mkdir(exist_ok=True)
+    (folder / "Dockerfile").write_text(f'FROM local/busybox\nVOLUME /data\nCMD ["busybox", "sh", "-c", "{SCRIPT}"]\nENV V={version}')
+
+
+@pytest.fixture
+def digests(engine, tmp_path) -> dict[str, str]:
+    """The images of three versions. Each appends its version to a file in an anonymous volume, and prints the file."""
+    found = {}
+    for version in ("1", "2", "one-way"):
+        write_dockerfile(tmp_path / "image", version)
+        found[version] = engine.docker("build", "-q", f"--tag=local/versioned:{version}", tmp_path / "image").strip()[7:]
+    return found
+
+
+@pytest.mark.parametrize("new", ["{image: 'local/versioned:2'}", pytest.param("{vars: {tag: '2'}}", marks=nightly)])
+def test_containers_are_replaced_with_their_volumes_and_roll_back(corner, tmp_path, digests, new):
+    """A killed member comes back with the version that it had."""
+    mesh = mesh_of(TWO).replace("[compose.yaml]", "[compose.yaml], variables: {TAG: '${var.tag}'}")
+    write_project(tmp_path, f"{mesh}vars: {{tag: '1'}}\nupgrade: {{to: {new}}}", COMPOSE)
+    write_scenario(tmp_path, f"{ONE}, {{fault: kill, target: {{names: [node-1]}}, hold: 1s}}, {BACK}", RECOVERS)
+    run = corner.run("trial")
+    assert run.ended(within=180) == 0, run.said() + run.printed()
+    assert "1-kept,2-kept,2-kept,1-kept," in (run.folder / "logs/node-1/node-1.log").read_text()
+    assert "1-kept,2-kept," in (run.folder / "logs/node-1/previous.log").read_text()
+    assert ({*run.verdict().upgraded_from.values()}, {*run.verdict().binaries.values()}) == ({digests["1"]}, {digests["2"]})
+
+
+@nightly
+def test_the_image_of_the_last_release_is_built_from_its_tag(corner, tmp_path):
+    """The newer tag has the same image as the checkout, so it is skipped."""
+    corner.extra["XDG_CACHE_HOME"] = str(tmp_path / "cache")
+    compose = COMPOSE.replace('image: "local/versioned:${TAG:-1}"', "build: image")
+    write_project(tmp_path, mesh_of(TWO) + "upgrade: {from: last-release}", compose)
+    git = ("git", "-C", tmp_path, "-c", "user.name=t", "-c", "user.email=t@example.com")
+    for version in "12":
+        write_dockerfile(tmp_path / "image", version)
+        for words in (("init",), ("add", "."), ("commit", "--message=Release"), ("tag", f"v{version}.0")):
+            run_checked(*git, *words)
+    write_scenario(tmp_path, ALL, RECOVERS)
+    run = corner.run("trial")
+    assert run.ended(within=180) == 0, run.said() + run.printed()
+    assert "1-kept,2-kept," in (run.folder / "logs/node-2/node-2.log").read_text()
+
+
+def containers_of(engine) -> list[tuple]:
+    found = map(engine.inspect, engine.docker("ps", "-aq").split())
+    return sorted((one["Name"], one["Id"], one["State"]["Status"], one["HostConfig"]["RestartPolicy"]["Name"]) for one in found)
+
+
+@nightly
+@pytest.mark.parametrize("killed", [False, True])
+def test_a_running_project_gets_its_original_containers_back(corner, engine, tmp_path, digests, killed):
+    """If the runner and its watchdog are killed, `recover` does that."""
+    with running_project(tmp_path, mesh_of(TWO, STAGING) + "upgrade: {to: {image: 'local/versioned:2'}}", COMPOSE):
+        write_scenario(tmp_path, f"{ALL}, {{wait: 3s}}", RECOVERS)
+        before, run = containers_of(engine), corner.run("trial", "--allow-upgrade")
+        run.reached(ev.RevertDone, number=2)
+        upgraded = engine.inspect("staging-node-1")
+        assert (upgraded["Image"][7:], len(upgraded["NetworkSettings"]["Networks"])) == (digests["2"], 2)
+        if killed:
+            for pid in (run.watchdog, run.hang(), run.process.pid)[::-1]:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            run.ended()
+            run = corner.start("recover", "mesh", "--wait=1m")
+        assert run.ended(within=180) == 0, run.said() + run.printed()
+        assert containers_of(engine) == before
+        assert engine.shell("staging-node-1", "cat /data/starts") == "1-kept,2-kept,1-kept,"
+
+
+@nightly
+def test_an_irreversible_upgrade_keeps_the_project_running_until_it_is_accepted(corner, engine, tmp_path, digests):
+    """Accepting removes the original containers, but not their data."""
+    with running_project(tmp_path, mesh_of(TWO, STAGING).replace("60s", "5s") + "upgrade: {to: {image: 'local/versioned:one-way'}}", COMPOSE):
+        write_scenario(tmp_path, ALL, RECOVERS)
+        run = corner.run("trial", "--allow-upgrade")
+        assert run.ended(within=180) == 3, run.said()
+        assert "fatal: newer data" in run.said()
+        code, out, err = corner.command("recover", "mesh", "--accept", "--wait=1m")
+        assert code == 0, out + err
+        assert [(name, state) for name, _, state, _ in containers_of(engine)] == [(f"/staging-node-{n}", "running") for n in "12"]
+        assert engine.inspect("staging-node-1")["Image"][7:] == digests["one-way"]
+        assert engine.shell("staging-node-1", "cat /data/starts").startswith("1-kept,one-way-kept,")
+    for volume in engine.docker("volume", "ls", "--quiet").split():  # the copies refer to the anonymous volumes by name
+        engine.docker("volume", "rm", volume)

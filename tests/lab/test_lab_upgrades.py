@@ -1,0 +1,242 @@
+"""The upgrade fault on real processes: versions, digests, the last release, and persistent environments."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from lab_runs import Sandbox, assert_passed, wait_for
+from versioned_servers import ALL, BACK, ONE, starts, write_project, write_server
+
+from meshkit_chaos.history.result_to_stored_values import deployed_executables
+from meshkit_chaos.run_journal import events as ev
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+nightly = pytest.mark.nightly
+OTHER = {"binaries": {"server": "other.py"}}
+
+
+@pytest.fixture
+def place(tmp_path: Path) -> Iterator[Sandbox]:
+    sandbox = Sandbox(tmp_path, extra={"XDG_CACHE_HOME": str(tmp_path / "cache")})
+    yield sandbox
+    sandbox.sweep()
+
+
+def digest(file: Path) -> str:
+    return hashlib.sha256(file.read_bytes()).hexdigest()
+
+
+def git(folder: Path, *words: str) -> str:
+    return subprocess.check_output(["git", "-c", "user.name=t", "-c", "user.email=t@example.com", *words], cwd=folder, text=True)
+
+
+def commit(folder: Path, *tags: str) -> None:
+    git(folder, "init", "--quiet", "--initial-branch=main")
+    git(folder, "add", *(one.name for one in folder.iterdir() if one.suffix in {".py", ".yaml", ".md"}))
+    git(folder, "commit", "--quiet", "--allow-empty", "--message=Change")
+    for tag in tags:
+        git(folder, "tag", tag)
+
+
+def test_members_keep_their_data_and_version_through_other_faults_and_roll_back(place, tmp_path):
+    """Both digests are recorded, and the result belongs to the new build even though the run ends with the old one."""
+    restart = {"fault": "restart", "target": {"names": ["a"]}}
+    write_project(tmp_path, {"from": OTHER | {"vars": {"mode": "old"}}}, ONE, restart, ALL, BACK)
+    assert_passed(run := place.run("trial"))
+    assert starts(tmp_path, "a") == ["1 - old", "2 1 own", "2 2 own", "1 2 old"]
+    assert starts(tmp_path, "b") == ["1 - old", "2 1 own", "1 2 old"]
+    assert run.verdict().binaries == dict.fromkeys("ab", digest(tmp_path / "server.py"))
+    assert run.verdict().upgraded_from == dict.fromkeys("ab", digest(tmp_path / "other.py"))
+    assert [one.digest for one in deployed_executables(run.record())] == [digest(tmp_path / "server.py")]
+    place.gone(what="the run cleans up")
+
+
+@nightly
+def test_the_gate_credits_the_new_build_only(place, tmp_path):
+    """With `match: digest`, the old build was deployed first but has no result."""
+    write_project(tmp_path, {"from": OTHER}, ALL)
+    (tmp_path / "chaos-gate.yaml").write_text("{version: 1, match: digest, requirements: [{id: all, scenarios: [trial]}]}")
+    commit(tmp_path)
+    assert_passed(place.run("trial"))
+    assert place.command("history", "add", "out")[0] == 0
+    for file, opens in (("server.py", True), ("other.py", False)):
+        code, out, err = place.command("gate", "check", "--subject", f"digest={digest(tmp_path / file)}")
+        assert (code == 0) == opens, out + err
+
+
+@nightly
+def test_a_scenario_without_an_upgrade_runs_the_files_own_version(place, tmp_path):
+    """It does not even look for the last release."""
+    write_project(tmp_path, {"from": "last-release"}, {"fault": "restart", "target": {"names": ["a"]}})
+    assert_passed(place.run("trial"))
+    assert starts(tmp_path, "b") == ["2 - own"]
+
+
+@pytest.mark.parametrize("old", [OTHER, pytest.param({"vars": {"mode": "old"}}, marks=nightly)])
+def test_the_same_digest_makes_the_run_invalid(place, tmp_path, old):
+    """No member is restarted."""
+    write_project(tmp_path, {"from": old}, ALL, other="2")
+    run = place.run("trial")
+    assert (run.ended(), run.verdict().verdict) == (2, "invalid"), run.said()
+    assert "the same digest" in run.said()
+    assert len(starts(tmp_path, "a") + starts(tmp_path, "b")) == 2
+
+
+@nightly
+def test_a_new_version_that_cannot_start_fails_as_the_new_build(place, tmp_path):
+    """The old build must not get the failure, although only it was ever seen running."""
+    write_project(tmp_path, {"from": OTHER}, ALL, own="broken")
+    run = place.run("trial")
+    assert run.ended() == 1, run.said()
+    assert set(run.verdict().binaries.values()) == {digest(tmp_path / "server.py")}
+    assert "this version cannot read the data" in (run.out / "report.html").read_text()
+
+
+@pytest.mark.parametrize("reproducible", [True, pytest.param(False, marks=nightly)])
+def test_the_last_release_is_the_newest_one_with_another_digest(place, tmp_path, reproducible):
+    """Pre-releases, the tested commit's own tag and, if builds are reproducible, releases of the same code are skipped."""
+    script = "cp server.py built" + ("" if reproducible else "; echo \\# $$ >> built")
+    write_project(tmp_path, {"from": "last-release"}, ONE, binaries={"server": {"path": "built", "native": "any", "build": ["sh", "-c", script]}})
+    for version, tag in (("0", "v1.9.0"), ("1", "v1.10.0"), ("rc", "v2.0.0-rc.1"), ("2", "v2.0.0")):
+        write_server(tmp_path / "server.py", version)
+        commit(tmp_path, tag)
+    if reproducible:
+        (tmp_path / "README.md").write_text("Only the manual has changed.")
+        commit(tmp_path)
+    subprocess.run(["sh", "-c", script], cwd=tmp_path, check=True)
+    assert "--allow-commands" in place.command("run")[2]
+    assert_passed(run := place.run("trial", "--allow-commands"))
+    assert starts(tmp_path, "a") == ["1 - own", "2 1 own"]
+    assert run.events(ev.VersionsIdentified)[-1].release == "v1.10.0"
+    assert len(git(tmp_path, "worktree", "list").splitlines()) == 1
+
+
+@nightly
+def test_the_nightly_job_upgrades_from_the_last_release_to_its_commit(place, tmp_path):
+    """The job builds the commit, and the run builds the release."""
+    binaries = {"server": {"path": "built", "native": "any", "build": ["cp", "server.py", "built"]}}
+    write_project(tmp_path, {"from": "last-release"}, ALL, own="1", binaries=binaries)
+    (tmp_path / "chaos-project.yaml").write_text("{version: 1, spread: 1s}")
+    commit(tmp_path, "v1.0")
+    write_server(tmp_path / "server.py", "2")
+    commit(tmp_path)
+    code, out, err = place.command("ci", "run", "--native", "--allow-commands", "--trigger=nightly")
+    assert code == 0, out + err
+    assert starts(tmp_path, "a") == ["1 - own", "2 1 own"]
+
+
+def start_persistent(place: Sandbox, *steps: dict, new: str = "2") -> None:
+    write_project(place.folder, {"to": OTHER}, *steps, own="1", other=new)
+    code, _, err = place.command("env", "up", "web.yaml")
+    assert code == 0, err
+
+
+@nightly
+@pytest.mark.parametrize(("new", "code"), [("2", 0), ("broken", 1)])
+def test_a_running_system_needs_the_flag_and_gets_its_first_version_back(place, tmp_path, new, code):
+    """That also holds if the new version cannot start."""
+    start_persistent(place, ALL, new=new)
+    assert "--allow-upgrade" in "".join(place.command("plan", "--env=web")[1:])
+    assert "--allow-upgrade" in place.command("run", "--env=web")[2]
+    assert starts(tmp_path, "a") == ["1 - own"]
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    assert (run.ended(), run.verdict().environment) == (code, "clean"), run.said()
+    assert [starts(tmp_path, member)[-1][0] for member in "ab"] == ["1", "1"]
+
+
+@pytest.mark.parametrize("lost", ["watchdog", *(pytest.param(one, marks=nightly) for one in ("runner", "journal"))])
+def test_the_first_version_is_restored_after_the_runner_is_killed(place, tmp_path, lost):
+    """The watchdog does that, or else `recover`, even without the run's results."""
+    start_persistent(place, ONE, {"wait": "30s"})
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    run.reached(ev.RevertDone)
+    for pid in (run.hang(), run.process.pid) if lost == "runner" else (run.watchdog, run.hang(), run.process.pid):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    run.ended()
+    wait_for(lambda: all(one.is_member for one in place.alive()), within=60, what=place.left)
+    if lost == "journal":
+        shutil.rmtree(run.out)
+    if lost != "runner":
+        code, out, err = place.command("recover", "web")
+        assert code == 0, out + err
+    assert (starts(tmp_path, "a"), starts(tmp_path, "b")) == (["1 - own", "2 1 own", "1 2 own"], ["1 - own"])
+    assert len(place.members()) == 2
+
+
+@nightly
+def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(place, tmp_path):
+    """Only one member tries the old version. After `--accept`, the new version is the system's own."""
+    start_persistent(place, ALL, new="one-way")
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    assert run.ended() == 3, run.said()
+    code, out, err = place.command("recover", "web", "--wait=1m")
+    assert code == 3
+    assert "this version cannot read the data" in " ".join((out + err).split())
+    assert sorted(len(starts(tmp_path, member)) for member in "ab") == [2, 6]
+    assert len(place.members()) == 2
+    assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
+    again = place.run("trial", "--env=web", "--allow-upgrade", out="again")
+    assert (again.ended(), again.verdict().verdict) == (2, "invalid")
+
+
+def run_pack(place: Sandbox, *arguments: str) -> list[tuple[str, str]]:
+    """Run scenarios of the pack in the sandbox, and return the scenario and verdict of each run."""
+    shutil.rmtree(place.folder / "out", ignore_errors=True)
+    place.command("run", *arguments, "--out=out", within=1500)
+    return [(one["scenario"], one["verdict"]) for one in json.loads((place.folder / "out/verdict.json").read_bytes())["runs"]]
+
+
+@nightly
+@pytest.mark.skipif(not Path("/usr/bin/etcd").exists(), reason="needs Debian's etcd-server")
+def test_etcd_upgrades_under_load_and_rejects_a_late_rollback(place, tmp_path):
+    """The report quotes etcd's own reason."""
+    place.command("init", "--mesh=etcd")
+    assert dict(run_pack(place, "--file=chaos-scenarios-upgrade.yaml")) == {
+        "new-version": "pass",
+        "mixed-leader-killed": "pass",
+        "early-rollback": "pass",
+        "late-rollback": "fail",
+    }
+    assert "invalid downgrade" in (tmp_path / "out/report.html").read_text()
+
+
+def release_stand_in(place: Sandbox, change: str) -> None:
+    """Tag the MeshKit pack as a release, then replace the line that sets the stand-in's wire format."""
+    place.command("init", "--mesh=meshkit")
+    commit(place.folder, "v1.0")
+    program = place.folder / "meshkit_stand_in.py"
+    program.write_text(program.read_text().replace("WIRE_FORMAT = 1", change))
+
+
+@nightly
+def test_a_compatible_stand_in_passes_the_upgrade_scenarios(place):
+    """Its digest differs, but not its behaviour."""
+    release_stand_in(place, "WIRE_FORMAT = 2 - 1")
+    assert [verdict for _, verdict in run_pack(place, "--file=chaos-scenarios-upgrade.yaml")] == ["pass"] * 3
+
+
+@nightly
+def test_a_changed_wire_format_fails_every_upgrade(place):
+    """Five seeds choose different members to go first."""
+    release_stand_in(place, "WIRE_FORMAT = 2")
+    for seed in range(5):
+        assert run_pack(place, "new-version", "--file=chaos-scenarios-upgrade.yaml", f"--seed={seed}") == [("new-version", "fail")]
+
+
+@nightly
+@pytest.mark.parametrize("topic", ["", "-fencing", "-network"])
+def test_a_changed_wire_format_passes_every_scenario_of_one_version(place, topic):
+    """Only the upgrade can find such a change."""
+    release_stand_in(place, "WIRE_FORMAT = 2")
+    verdicts = dict(run_pack(place, f"--file=chaos-scenarios{topic}.yaml"))
+    assert set(verdicts.values()) == {"pass"}, verdicts

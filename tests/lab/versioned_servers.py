@@ -1,0 +1,62 @@
+"""Two web servers whose build is a script with a version, and a log of their starts that does not depend on the tool."""
+
+from __future__ import annotations
+
+import json
+import sys
+from pathlib import Path
+
+_SERVER = """
+import os, pathlib, socket, sys
+name, port, folder = sys.argv[1:]
+data = pathlib.Path("data")
+with open(folder + "/starts", "a") as log:
+    print(name, VERSION, data.read_text() if data.exists() else "-", pathlib.Path("mode").read_text(), file=log)
+if data.exists() and data.read_text() == "one-way" != VERSION or VERSION == "broken":
+    sys.exit("fatal: this version cannot read the data")
+data.write_text(VERSION)
+server = socket.create_server(("127.0.0.1", int(port)))
+while True:
+    with server.accept()[0] as client:
+        client.recv(4096)
+        client.sendall(b"HTTP/1.0 200 OK\\r\\n\\r\\n")
+"""
+URL = "http://${member.host}:${member.port.web}/"
+ALL = {"fault": "upgrade", "target": {"share": "100%"}, "with": {"pause": "0s"}}
+ONE = {"fault": "upgrade", "target": {"names": ["a"]}}
+BACK = ALL | {"with": {"to": "old", "pause": "0s"}}
+
+
+def write_server(file: Path, version: str) -> None:
+    file.write_text(f"VERSION = {version!r}{_SERVER}")
+
+
+def write_project(folder: Path, upgrade: dict, *steps: dict, own: str = "2", other: str = "1", **keys) -> None:
+    """Write the environment's build ``server.py``, a second one ``other.py``, and the scenario ``trial``."""
+    write_server(folder / "server.py", own)
+    write_server(folder / "other.py", other)
+    environment = {
+        "version": 1,
+        "name": "web",
+        "kind": "process",
+        "members": ["a", "b"],
+        "ports": ["web"],
+        "vars": {"mode": "own"},
+        "files": {"mode": "${var.mode}"},
+        "binaries": {"server": {"path": "server.py", "native": "any"}},
+        "command": [sys.executable, "-S", "${binary.server}", "${member.name}", "${member.port.web}", "${environment.dir}"],
+        "ready": {"http": {"url": URL}},
+        "upgrade": upgrade,
+    }
+    trial = {"id": "trial", "title": "Trial", "owner": "team", "steps": steps, "spread": "0s", "rollback": {"within": "3s"}}
+    trial["steady_state"] = {"for": "500ms", "within": "20s", "indicators": ["up"]}
+    trial["objectives"] = [{"recover": "up", "within": "3s", "disturbance": "optional"}]
+    up = {"probe": {"http": {"url": URL}, "timeout": "1s", "need": "all"}}
+    scenarios = {"version": 1, "environment": "web.yaml", "indicators": {"up": up}, "scenarios": [trial]}
+    (folder / "web.yaml").write_text(json.dumps(environment | keys, indent=1))
+    (folder / "chaos-scenarios.yaml").write_text(json.dumps(scenarios, indent=1))
+
+
+def starts(folder: Path, member: str) -> list[str]:
+    """Return each start of a member as its version, the version that wrote its data, and its file ``mode``."""
+    return [line[2:] for line in (folder / "starts").read_text().splitlines() if line.startswith(member)]
