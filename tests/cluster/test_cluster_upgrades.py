@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-from meshkit_chaos.run.rollback_after_crash import read_events
-from meshkit_chaos.run_journal.events import WatchdogStarted
 import json
 import os
 import signal
 
 import pytest
-from cluster_access import eventually, output_of
 from echo_system import EchoSystem, container, workload
+
+from meshkit_chaos.run.rollback_after_crash import read_events
+from meshkit_chaos.run_journal.events import WatchdogStarted
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
 SCRIPT = (
@@ -48,7 +48,9 @@ def workloads(namespace) -> list:
 @pytest.mark.parametrize("kind", ["StatefulSet", "Deployment"])
 def test_pods_are_replaced_one_at_a_time_and_the_workload_is_restored(namespace, kind):
     """The cluster stays mixed during the wait, and no rollout follows the run."""
-    system = start_system(namespace, kind).describe(ONE, {"wait": "5s"}, BACK, ALL, upgrade={"to": {"image": image(namespace, "2")}})
+    system = start_system(namespace, kind).describe(
+        ONE, {"wait": "5s"}, BACK, ALL, upgrade={"to": {"image": image(namespace, "2")}}
+    )
     before = workloads(namespace)
     assert system.run("run") == 2
     assert "--allow-upgrade" in system.output
@@ -66,7 +68,9 @@ def test_a_run_deploys_the_old_version_from_its_manifests(namespace):
     """The manifests have the new version."""
     system = start_system(namespace)
     (system.folder / "echo.json").write_text(json.dumps(system.manifests[0]))
-    system.describe(ALL, namespace=None, deploy={"manifests": ["echo.json"]}, upgrade={"from": {"image": image(namespace, "0")}})
+    system.describe(
+        ALL, namespace=None, deploy={"manifests": ["echo.json"]}, upgrade={"from": {"image": image(namespace, "0")}}
+    )
     assert system.run("run") == 0, system.output
     assert starts(system)[2:] == [*"00", *"11"]
 
@@ -108,6 +112,8 @@ def test_another_machine_restores_the_first_version(namespace, kind):
     with contextlib.suppress(ProcessLookupError):
         os.kill(record.started.pid, signal.SIGKILL)
     run.wait()
-    assert system.run("recover", "echo.yaml", "--wait=2m", MESHKIT_CHAOS_STATE=str(system.folder / "elsewhere")) == 0, system.output
+    assert system.run("recover", "echo.yaml", "--wait=2m", MESHKIT_CHAOS_STATE=str(system.folder / "elsewhere")) == 0, (
+        system.output
+    )
     assert (starts(system), workloads(namespace)) == ([*"11", "2", "1"], before)
     system.assert_nothing_left()

@@ -8,9 +8,8 @@ import signal
 from pathlib import Path
 
 import pytest
-from lab_runs import wait_for
 from private_docker_engine import run_checked
-from small_compose_project import MESH, STAGING, mesh_of, running_project, write_project, write_scenario
+from small_compose_project import STAGING, mesh_of, running_project, write_project, write_scenario
 
 from meshkit_chaos.run_journal import events as ev
 
@@ -34,7 +33,9 @@ RECOVERS = "{recover: answers, within: 6s, disturbance: optional}"
 
 def write_dockerfile(folder: Path, version: str) -> None:
     folder.mkdir(exist_ok=True)
-    (folder / "Dockerfile").write_text(f'FROM local/busybox\nVOLUME /data\nCMD ["busybox", "sh", "-c", "{SCRIPT}"]\nENV V={version}')
+    (folder / "Dockerfile").write_text(
+        f'FROM local/busybox\nVOLUME /data\nCMD ["busybox", "sh", "-c", "{SCRIPT}"]\nENV V={version}'
+    )
 
 
 @pytest.fixture
@@ -106,14 +107,18 @@ def test_a_running_project_gets_its_original_containers_back(corner, engine, tmp
 @nightly
 def test_an_irreversible_upgrade_keeps_the_project_running_until_it_is_accepted(corner, engine, tmp_path, digests):
     """Accepting removes the original containers, but not their data."""
-    with running_project(tmp_path, mesh_of(TWO, STAGING).replace("60s", "5s") + "upgrade: {to: {image: 'local/versioned:one-way'}}", COMPOSE):
+    with running_project(
+        tmp_path, mesh_of(TWO, STAGING).replace("60s", "5s") + "upgrade: {to: {image: 'local/versioned:one-way'}}", COMPOSE
+    ):
         write_scenario(tmp_path, ALL, RECOVERS)
         run = corner.run("trial", "--allow-upgrade")
         assert run.ended(within=180) == 3, run.said()
         assert "fatal: newer data" in run.said()
         code, out, err = corner.command("recover", "mesh", "--accept", "--wait=1m")
         assert code == 0, out + err
-        assert [(name, state) for name, _, state, _ in containers_of(engine)] == [(f"/staging-node-{n}", "running") for n in "12"]
+        assert [(name, state) for name, _, state, _ in containers_of(engine)] == [
+            (f"/staging-node-{n}", "running") for n in "12"
+        ]
         assert engine.inspect("staging-node-1")["Image"][7:] == digests["one-way"]
         assert engine.shell("staging-node-1", "cat /data/starts").startswith("1-kept,one-way-kept,")
     for volume in engine.docker("volume", "ls", "--quiet").split():  # the copies refer to the anonymous volumes by name

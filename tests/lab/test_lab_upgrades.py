@@ -36,7 +36,9 @@ def digest(file: Path) -> str:
 
 
 def git(folder: Path, *words: str) -> str:
-    return subprocess.check_output(["git", "-c", "user.name=t", "-c", "user.email=t@example.com", *words], cwd=folder, text=True)
+    return subprocess.check_output(
+        ["git", "-c", "user.name=t", "-c", "user.email=t@example.com", *words], cwd=folder, text=True
+    )
 
 
 def commit(folder: Path, *tags: str) -> None:
@@ -105,7 +107,12 @@ def test_a_new_version_that_cannot_start_fails_as_the_new_build(place, tmp_path)
 def test_the_last_release_is_the_newest_one_with_another_digest(place, tmp_path, reproducible):
     """Pre-releases, the tested commit's own tag and, if builds are reproducible, releases of the same code are skipped."""
     script = "cp server.py built" + ("" if reproducible else "; echo \\# $$ >> built")
-    write_project(tmp_path, {"from": "last-release"}, ONE, binaries={"server": {"path": "built", "native": "any", "build": ["sh", "-c", script]}})
+    write_project(
+        tmp_path,
+        {"from": "last-release"},
+        ONE,
+        binaries={"server": {"path": "built", "native": "any", "build": ["sh", "-c", script]}},
+    )
     for version, tag in (("0", "v1.9.0"), ("1", "v1.10.0"), ("rc", "v2.0.0-rc.1"), ("2", "v2.0.0")):
         write_server(tmp_path / "server.py", version)
         commit(tmp_path, tag)
@@ -230,7 +237,9 @@ def test_a_changed_wire_format_fails_every_upgrade(place):
     """Five seeds choose different members to go first."""
     release_stand_in(place, "WIRE_FORMAT = 2")
     for seed in range(5):
-        assert run_pack(place, "new-version", "--file=chaos-scenarios-upgrade.yaml", f"--seed={seed}") == [("new-version", "fail")]
+        assert run_pack(place, "new-version", "--file=chaos-scenarios-upgrade.yaml", f"--seed={seed}") == [
+            ("new-version", "fail")
+        ]
 
 
 @nightly

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -33,6 +34,7 @@ from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.crashed_run_cleanup import find_runs_to_recover
 from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunObservers, compute_environment_class
+from meshkit_chaos.execution.last_release import with_release_before
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.input_files import (
     SCENARIOS,
@@ -129,11 +131,12 @@ class CommitRunner:
         Raises CannotRun, EnvironmentDirty, and KeyboardInterrupt after a rollback.
         """
         clock, environment = SystemClock(), self.builds.with_binaries_of(self.environment, commit)
+        release = partial(with_release_before, commit=commit, builds=self.builds)
         name, start_ns = ulid(clock), clock.monotonic_ns()
         out = self.options.out / RECORDS / name
         note_results_directory(out)
         with (
-            closing(DeployedRunTarget(environment, self.options.variables, RunObservers())) as run_target,
+            closing(DeployedRunTarget(environment, self.options.variables, RunObservers(), find_release=release)) as run_target,
             latch_signals() as signals,
         ):
             run_target.authorize_commands([scenario], allow=self.options.allow_commands)

@@ -7,12 +7,11 @@ occurred, or was never acknowledged or reverted. Missing data never counts as go
 from __future__ import annotations
 
 import math
-from collections.abc import Collection
-from meshkit_chaos.faults.upgrade import UPGRADE
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, assert_never
 
+from meshkit_chaos.faults.upgrade import UPGRADE
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.indicator_series import effective_kind, sampling_interval, series_of
 from meshkit_chaos.judge.injection_windows import find_injections
@@ -122,7 +121,8 @@ def _undisturbed_upgrades(windows: Sequence[FaultWindow]) -> set[str]:
     return {
         one.node
         for one in windows
-        if one.fault == UPGRADE.kind and not any(start <= (one.reverted or math.inf) and one.intended < end for start, end in others)
+        if one.fault == UPGRADE.kind
+        and not any(start <= (one.reverted or math.inf) and one.intended < end for start, end in others)
     }
 
 
@@ -132,11 +132,7 @@ def _earlier_repetitions(last: Origin, windows: Sequence[FaultWindow], repetitio
     Measuring after every repetition detects one slow member in a rolling restart.
     """
     for window in windows:
-        if (
-            window.node not in repetitions
-            or window.node == last.node
-            or isinstance(origin := _revert_origin([window]), str)
-        ):
+        if window.node not in repetitions or window.node == last.node or isinstance(origin := _revert_origin([window]), str):
             continue
         following = [one.intended for one in windows if (window.revert_intended or 0) <= one.intended <= last.begun]
         if following:

@@ -5,7 +5,6 @@ Each event gets a label, a text and an importance. Events of unknown kinds are d
 
 from __future__ import annotations
 
-from meshkit_chaos.faults.member_action_types import SelectVersion
 from collections.abc import Callable, Mapping
 from typing import Any, Final, Literal
 
@@ -22,6 +21,7 @@ from meshkit_chaos.faults import (
     Shape,
     lever_name,
 )
+from meshkit_chaos.faults.member_action_types import SelectVersion
 from meshkit_chaos.plan.graph_node_types import InjectNode, Plan
 from meshkit_chaos.report.shared_labels_and_formats import format_span
 from meshkit_chaos.report.text_escaping import one_line

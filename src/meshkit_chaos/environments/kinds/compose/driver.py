@@ -13,8 +13,8 @@ from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.kinds.compose.commit_images import build_relocated_images, find_sources
 from meshkit_chaos.environments.installed_versions import needs_both_versions
+from meshkit_chaos.environments.kinds.compose.commit_images import build_relocated_images, find_sources
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S
@@ -39,6 +39,7 @@ from meshkit_chaos.environments.kinds.compose.project_command_runner import Comp
 from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
 from meshkit_chaos.environments.kinds.compose.restart_risks import describe_existing_data, find_restart_risks
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
+from meshkit_chaos.environments.kinds.compose.version_preparation import prepare_versions
 from meshkit_chaos.environments.kinds.driver import (
     DeploymentReview,
     Driver,
@@ -46,8 +47,6 @@ from meshkit_chaos.environments.kinds.driver import (
     ProjectSources,
     StandingEnvironment,
 )
-from meshkit_chaos.environments.kinds.compose.version_preparation import prepare_versions
-from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
