@@ -154,3 +154,11 @@ def test_invalid_search_options_are_usage_errors(tmp_path: Path, more: tuple[str
     assert ended.code == 4
     assert said in ended.err
     assert not (tmp_path / "out").exists()
+
+
+def test_an_imprecise_undecided_time_is_not_the_worst() -> None:
+    """An undecided time counts with its lower bound, so missing samples do not attract the search."""
+    slow, quick = (make_offset_verdict(Duration(took), took) for took in (5 * SECOND, SECOND))
+    (finding,) = quick.findings
+    vague = structs.replace(finding, verdict="inconclusive", measured=structs.replace(finding.measured, hi=17 * SECOND))
+    assert find_worst_run([slow, structs.replace(quick, verdict="inconclusive", findings=(vague,))])[0] is slow

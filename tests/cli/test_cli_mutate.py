@@ -53,6 +53,9 @@ def test_run_without_passing_objective_exits_with_2(tmp_path: Path, golden) -> N
     ended = command("mutate", invoke(tmp_path / "out", text).out)
     assert ended.code == 2
     assert ended.err == golden
+    assert [one["scenario"] for one in command("mutate", tmp_path / "out", "--format", "json").data["skipped"]] == [
+        "leader-killed"
+    ]
 
 
 def test_file_option_mutates_current_objectives(tmp_path: Path) -> None:

@@ -185,3 +185,18 @@ def test_signal_stops_search_and_keeps_best_result(failed: Path, number: signal.
     assert "# The search stopped early: " in text
     assert load_scenarios(text.encode(), path="smallest.yaml").value is not None
     assert run(["shrink", str(failed), "--out", "small", "--resume", "--runs", "9", "--confirm", "2"]) == 2
+
+
+def test_runs_without_a_verdict_do_not_lower_failure_rates(failed: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """With an invalid run before the first attempt and before the last confirmation, the rates stay at 100 %."""
+    words = (str(failed), "--out", "small", "--confirm", "4")
+    run_shrink(capsys, *words)
+    log = Path("small/shrink.jsonl")
+    lines = log.read_text().splitlines()
+    for position in (1, -1):
+        lines.insert(position, json.dumps(json.loads(lines[position]) | {"failed": False, "undecided": True}))
+    log.write_text("\n".join(lines) + "\n")
+    output = "".join(run_shrink(capsys, *words, "--resume"))
+    assert output.count("is not counted") == 2
+    assert "3 of 3 runs failed" in output
+    assert "4 of 4 runs failed" in output

@@ -1,7 +1,7 @@
 """Execute and log the runs that `shrink` needs to minimise a failing scenario.
 
 Each run is a separate invocation below one directory, and a log records its purpose. A run counts as failed only if the chosen
-objective failed, so an inconclusive, invalid or not-run verdict does not count. Runs are recorded as usual, and can be
+objective failed. A run without a verdict is repeated, to keep failure rates unbiased. Runs are recorded as usual, and can be
 evaluated, reported and recovered. A resumed search replays the earlier outcomes in order, without repeating their runs.
 """
 
@@ -24,12 +24,13 @@ from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import JournalDamaged, JournalUnwritable, UsageError
 from meshkit_chaos.json_codec import convert, encode
 from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
-from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
+from meshkit_chaos.logs import logger
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 
 LOG: Final = "shrink.jsonl"
 TRIES: Final = "tries"
+_MAX_UNDECIDED_IN_A_ROW: Final = 3
 Purpose = Literal["search", "confirm"]
 
 
@@ -59,6 +60,7 @@ class AttemptEnded(Struct, frozen=True, kw_only=True, tag_field="kind", tag="att
     folder: str
     verdict: str
     failed: bool
+    undecided: bool = False
 
 
 ShrinkLogLine = ShrinkStarted | AttemptEnded
@@ -100,7 +102,8 @@ class ShrinkAttempts:
     ) -> None:
         self._template, self._objective, self._clock, self._most = template, started.objective, clock, max_runs
         self._deadline_ns = None if budget is None else clock.monotonic_ns() + budget.ns
-        self._logged_outcomes: dict[tuple[str, str], deque[bool]] = {}
+        self._logged_outcomes: dict[tuple[str, str], deque[AttemptEnded]] = {}
+        self._known_to_fail: set[str] = set()
         self.made = 0
         self.failed = 0
         self.dirty = False
@@ -122,33 +125,48 @@ class ShrinkAttempts:
                 hint="choose another directory with --out",
             )
         for line in ended:
-            self._logged_outcomes.setdefault((line.form, line.purpose), deque()).append(line.failed)
+            self._logged_outcomes.setdefault((line.form, line.purpose), deque()).append(line)
         numbers = [int(path.name) for path in (self._template.out / TRIES).glob("*") if path.name.isdecimal()]
         return max(numbers, default=0)
 
     def search(self, scenario: Scenario) -> bool:
         """Return whether one search run of the scenario fails the objective. Raises Stopped if the budget is used up."""
-        return self._replay_or_run(scenario, "search")
+        return self._decide(scenario, "search")
 
     def confirm(self, scenario: Scenario) -> bool:
         """Return whether one confirmation run of the scenario fails the objective. The budget does not apply."""
-        return self._replay_or_run(scenario, "confirm")
+        return self._decide(scenario, "confirm")
 
     def close(self) -> None:
         self._lines.close()
 
-    def _replay_or_run(self, scenario: Scenario, purpose: Purpose) -> bool:
-        """Return whether the scenario fails, using a logged outcome if one is left and a new run otherwise."""
+    def _decide(self, scenario: Scenario, purpose: Purpose) -> bool:
+        """Return whether the scenario fails, repeating runs without a verdict.
+
+        A candidate that has never failed is not repeated, because the reduction itself may have made a verdict impossible.
+        """
         digest = hashlib.sha256(encode(scenario)).hexdigest()[:16]
+        for _ in range(_MAX_UNDECIDED_IN_A_ROW):
+            attempt = self._replay_or_run(scenario, digest, purpose)
+            if attempt.failed or self.made == 1:  # the first scenario is that of the failed run
+                self._known_to_fail.add(digest)
+            if not attempt.undecided or digest not in self._known_to_fail:
+                return attempt.failed
+            logger.info(f"  the run in {attempt.folder} neither passed nor failed, and is not counted")
+        logger.warning(f"  {_MAX_UNDECIDED_IN_A_ROW} runs in a row had no verdict; they count as one run without the failure")
+        return False
+
+    def _replay_or_run(self, scenario: Scenario, digest: str, purpose: Purpose) -> AttemptEnded:
+        """Return a logged outcome of the scenario if one is left, and otherwise that of a new run."""
         if known := self._logged_outcomes.get((digest, purpose)):
-            failed = known.popleft()
+            attempt = known.popleft()
         else:
             if purpose == "search":
                 self._check_budget()
-            failed = self._run(scenario, digest, purpose)
+            attempt = self._run(scenario, digest, purpose)
         self.made += 1
-        self.failed += failed
-        return failed
+        self.failed += attempt.failed
+        return attempt
 
     def _check_budget(self) -> None:
         """Raise Stopped if the run limit or the time limit has been reached."""
@@ -157,8 +175,8 @@ class ShrinkAttempts:
         if self._deadline_ns is not None and self._clock.monotonic_ns() >= self._deadline_ns:
             raise Stopped("the time budget is used up", over=False)
 
-    def _run(self, scenario: Scenario, digest: str, purpose: Purpose) -> bool:
-        """Run the scenario once, log the attempt, and return whether the objective failed.
+    def _run(self, scenario: Scenario, digest: str, purpose: Purpose) -> AttemptEnded:
+        """Run the scenario once, and log and return the outcome.
 
         Raises Stopped if the log cannot be written or the invocation ended early, or if the scenario cannot run and no run has
         failed yet.
@@ -168,8 +186,15 @@ class ShrinkAttempts:
         out = self._template.out / relative
         try:
             verdict = run_campaign(replace(self._template, out=out, scenarios=(scenario,), once=True), self._clock)
-            failed = self._objective_failed(verdict)
-            line = AttemptEnded(form=digest, purpose=purpose, folder=relative, verdict=verdict.verdict, failed=failed)
+            result = objective_verdicts(verdict.runs[0]).get(self._objective) if verdict.runs else None
+            line = AttemptEnded(
+                form=digest,
+                purpose=purpose,
+                folder=relative,
+                verdict=verdict.verdict,
+                failed=result == "fail",
+                undecided=result not in {"pass", "fail"},
+            )
             self._lines.append(encode(line))
         except JournalUnwritable as error:
             raise Stopped(error.message, over=True) from error
@@ -179,11 +204,7 @@ class ShrinkAttempts:
             raise Stopped(reason, over=True)
         if not self.failed and verdict.runs[0].verdict == "not-run":
             raise Stopped(verdict.runs[0].findings[0].sentence, over=True)
-        return failed
-
-    def _objective_failed(self, verdict: InvocationVerdict) -> bool:
-        """Return whether the invocation's only run failed the objective that is being searched for."""
-        return bool(verdict.runs) and objective_verdicts(verdict.runs[0]).get(self._objective) == "fail"
+        return line
 
 
 def _read_stop_reason(out: Path) -> str:

@@ -85,6 +85,8 @@ def _severity_key(finding: Finding) -> tuple[bool, bool, float, int]:
     """Return a sort key that ranks failures highest, then unbounded times, then the share of the limit used."""
     failed = finding.verdict == "fail"
     if (time := finding.measured) is not None:
-        return failed, time.hi is None, (time.lo if time.hi is None else time.hi) / (time.limit or 1), time.lo
+        # The upper bound of an undecided time may only reflect missing samples.
+        longest = time.lo if time.hi is None or finding.verdict == "inconclusive" else time.hi
+        return failed, time.hi is None, longest / (time.limit or 1), time.lo
     share = finding.share
     return failed, False, share.bad / (share.observed or 1) if share is not None else 0.0, 0

@@ -48,14 +48,19 @@ def mutate_command(place: Path, file: Path | None, form: str) -> int:
     """
     changed = load_scenarios_alone(file) if file else None
     mutants: list[dict[str, Any]] = []
+    skipped: list[dict[str, str]] = []
     for folder in _find_run_directories(place):
         record = read_record(folder)
         if record.started is not None and record.started.control:
             continue  # a control run has no fault for an objective to detect
         scenario = _find_recorded_scenario(record, changed)
         name = record.started.plan.scenario.id if record.started else folder.name
-        mutants += [_serialize_mutant(folder, name, mutant) for mutant in evaluate_mutants(record, scenario=scenario)]
-    click.echo(format_json({"mutants": mutants}) if form == "json" else "\n".join(_format_results(mutants)))
+        found = [_serialize_mutant(folder, name, mutant) for mutant in evaluate_mutants(record, scenario=scenario)]
+        mutants += found
+        if not found:
+            skipped.append({"run": str(folder), "scenario": name})
+            logger.warning(f"skipped {name} ({folder}): it has no passed objective whose samples can be altered")
+    click.echo(format_json({"mutants": mutants, "skipped": skipped}) if form == "json" else "\n".join(_format_results(mutants)))
     return _summarize_results(mutants)
 
 

@@ -126,9 +126,9 @@ def _parse_time_budget(text: str | None) -> Duration | None:
 
 def _log_worst_offset(verdict: InvocationVerdict, rerun_args: Sequence[str]) -> None:
     """Log the injection time that caused the longest recovery, that recovery time, and the command that repeats the run."""
-    worst = find_worst_run(verdict.runs)
+    worst = find_worst_run([run for run in verdict.runs if run.verdict in {"pass", "fail"}])
     if worst is None:
-        logger.warning("no run measured a recovery time, so there is no worst offset")
+        logger.warning("no run that passed or failed measured a recovery time, so there is no worst offset")
         return
     run, finding = worst
     moment = Duration(run.moment or 0)
