@@ -29,6 +29,7 @@ PARAMETERS: dict[str, dict[str, ParameterValue]] = {
     "memory-pressure": {"left": "8mb"},
     "io-pressure": {"operations": 4},
     "disk-full": {"left": "1mb"},
+    "corrupt-file": {"path": "spare", "damage": "flip-bits"},
     "descriptors": {"left": 8},
     "packet-loss": {"loss": "50%"},
     "corruption": {"share": "50%"},

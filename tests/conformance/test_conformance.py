@@ -36,6 +36,7 @@ PARAMETERS: dict[str, dict[str, ParameterValue]] = {
     "memory-pressure": {"left": "8mb"},
     "io-pressure": {"operations": 5.0},
     "disk-full": {"left": "8mb"},
+    "corrupt-file": {"path": "*"},
     "descriptors": {"left": 20.0},
     "clock-jump": {"by": "1h"},
     "clock-skew": {"drift": "20%"},

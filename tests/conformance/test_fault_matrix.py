@@ -45,6 +45,7 @@ name: matrix
 kind: process
 network: isolated
 disk: 32mb
+files: {{spare: for corrupt-file}}
 clock: wall
 certificates: {{port: client}}
 env: {{CERT: "${{certificate.cert}}", KEY: "${{certificate.key}}"}}
@@ -104,5 +105,6 @@ def test_fault_combinations_on_real_processes(name: str, tmp_path: Path, monkeyp
         marker=ulid(clock),
         overrides={},
         may_run=build_allowlist(environment_commands(plan.environment)),
+        may_lose_power="power-loss" in name,
     )
     assert_expected_outcome(sequence, asyncio.run(execute_plan(plan, environment, clock, hopeless=sequence.unproved)))

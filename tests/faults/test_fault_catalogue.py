@@ -26,6 +26,7 @@ REQUIRED_PARAMETERS = {
     "cpu-pressure": {"share": "20%"},
     "memory-pressure": {"left": "8mb"},
     "io-pressure": {"operations": 5.0},
+    "corrupt-file": {"path": "*"},
     "lever": {"name": "drained"},
     "act": {"name": "switchover"},
     "latency": {"delay": "50ms"},

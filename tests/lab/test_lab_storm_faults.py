@@ -111,7 +111,7 @@ def test_no_fault_leaves_anything_after_a_disruption(
         replace_etcd_with_lease_mesh(networked.folder)
         with (networked.folder / "etcd-lab.yaml").open("a", encoding="utf-8") as file:
             file.write(BUS)
-    if {"fill-disk", "limit-io"} & {*pulls}:
+    if {"fill-disk", "limit-io", "discard-unsynced"} & {*pulls}:
         enable_member_disks(networked)
     if "replace-certificate" in pulls:
         enable_mutual_tls(networked.folder)

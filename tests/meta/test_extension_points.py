@@ -118,7 +118,7 @@ def test_containers_declare_exactly_the_limits_that_they_can_impose():
 
 def test_every_condition_that_processes_declare_has_a_handler():
     """The two exceptions are actions, which all environment kinds implement with shared code."""
-    assert set(_REQUIREMENTS) - {"hit-process", "named-lever"} == set(CONDITION_HANDLERS)
+    assert set(_REQUIREMENTS) - {"hit-process", "named-lever", "discard-unsynced", "damage-file"} == set(CONDITION_HANDLERS)
 
 
 def test_every_platform_with_templates_is_registered_and_named_in_the_help():

@@ -40,21 +40,25 @@ def plan_command(
     from meshkit_chaos.environments.kinds.driver import DeploymentReview, load_driver  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan.cordon_permission import CORDON_RISK, find_cordoning_scenarios  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.plan.data_destruction import reject_data_destruction  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.plan_timeline import format_timeline  # noqa: PLC0415  # start-up time
 
     scenarios, described = load_for_plan(file, environment, selection_filter(selection, tags))
     chosen = select_scenarios(scenarios.scenarios, patterns=selection, tags=tags)
     driver = load_driver(described)
     described = driver.complete_description(described)
+    is_up = environment is not None and not Path(environment).exists()
     plans, refusals = [], []
     for scenario in chosen:
         try:
+            if is_up:
+                reject_data_destruction(scenario, str(environment))
             plans.append(make_plan(scenario, described, capabilities_of(described), seed=seed or 0))
         except CannotRun as error:
             refusals.append(error.message)
     refusals += driver.find_deployment_problems(described) if plans else ()
     refusals += _name_scenarios({plan.scenario.id: tuple(driver.find_unsupported_faults(plan)) for plan in plans})
-    is_up = environment is not None and not Path(environment).exists()  # it would conflict with itself
+    # An environment that is up would conflict with itself.
     review = driver.review_deployment(plans) if plans and not is_up else DeploymentReview()
     refusals += review.problems
     warnings = [*(driver.find_plan_warnings(plans) if plans else ()), *review.warnings]

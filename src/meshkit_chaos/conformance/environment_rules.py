@@ -44,6 +44,7 @@ from meshkit_chaos.faults import (
     condition_name,
     lever_name,
 )
+from meshkit_chaos.faults.member_impairment_types import FileDamage, PowerLoss
 from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration
@@ -85,12 +86,17 @@ def _mild_condition_calls(member: str) -> Iterator[tuple[Impose, Lift]]:
 
 
 def _system_specific_calls(member: str) -> Iterator[tuple[Impose, Lift]]:
-    """Yield example calls that apply and remove the faults that need a specific program, a custom action or a node.
+    """Yield example calls that apply and remove the faults that need a specific program, file, custom action or node.
 
     The names in them are placeholders. Only a conformance case with that specific fault can really inject these.
     """
     return _impose_and_lift_calls(
-        member, ProcessHit(act="pause", program="no-such-program"), NamedLever(name="no-such-lever"), NodeDrain(scope="node")
+        member,
+        ProcessHit(act="pause", program="no-such-program"),
+        NamedLever(name="no-such-lever"),
+        NodeDrain(scope="node"),
+        PowerLoss(),
+        FileDamage(path="no-such-file", damage="delete"),
     )
 
 

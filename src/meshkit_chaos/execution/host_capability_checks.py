@@ -19,6 +19,7 @@ from meshkit_chaos.environments.state_directory import is_held, load_open_run, l
 from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
+from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.metric_collection.host_member_capacity_estimate import detect_capacity
 from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
@@ -123,7 +124,8 @@ def _check_fault_support() -> Iterator[CheckResult]:
         for name in CONDITION_NAMES:
             if name in fault.pulls:
                 reason = condition_unavailable_reason(name)
-                yield f"fault {kind}", True, f"{UNSUPPORTED}: {reason}" if reason else "supported"
+                where = " for local processes that the run deploys" if name in DESTRUCTIVE_CONDITIONS else ""
+                yield f"fault {kind}", True, f"{UNSUPPORTED}: {reason}" if reason else f"supported{where}"
 
 
 def _check_member_capacity() -> Iterator[CheckResult]:

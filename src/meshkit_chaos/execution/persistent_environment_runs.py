@@ -32,6 +32,7 @@ from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_
 from meshkit_chaos.logs import logger
 from meshkit_chaos.network.member_http_clients import require_usable_certificates
 from meshkit_chaos.plan import Plan
+from meshkit_chaos.plan.data_destruction import reject_data_destruction
 from meshkit_chaos.plan.upgrade_steps import require_upgrade_permission
 from meshkit_chaos.run.rollback_after_crash import (
     describe_leftovers,
@@ -118,6 +119,7 @@ class PersistentRunTarget:
     def execute(self, plan: Plan, run: RunRequest) -> None:
         """Execute one run in a child process. Raises EnvironmentDirty if the environment needs recovery."""
         _require_clean(self._folder, self._id)
+        reject_data_destruction(plan.scenario, self._id)
         self._observers.run_in_process(lambda: self._claim_and_run(plan, run), run)
 
     def _claim_and_run(self, plan: Plan, run: RunRequest) -> None:

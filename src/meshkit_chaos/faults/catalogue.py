@@ -24,6 +24,7 @@ from meshkit_chaos.faults.parameters import ParameterType
 from meshkit_chaos.faults.plugin_guards import guard_plugin_fault
 from meshkit_chaos.faults.process_faults import PROCESS_FAULTS
 from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS
+from meshkit_chaos.faults.storage_faults import STORAGE_FAULTS
 from meshkit_chaos.faults.upgrade import UPGRADE
 
 BUILT_IN_FAULTS: Final[Mapping[str, Fault]] = MappingProxyType(
@@ -34,6 +35,7 @@ BUILT_IN_FAULTS: Final[Mapping[str, Fault]] = MappingProxyType(
             (UPGRADE,),
             NETWORK_FAULTS,
             PRESSURE_FAULTS,
+            STORAGE_FAULTS,
             CLOCK_FAULTS,
             CERTIFICATE_FAULTS,
             NAMED_FAULTS,

@@ -38,6 +38,7 @@ class MemberProof:
     hidden: bool = False
     no_effect: str = _NOT_OBSERVED
     no_toll: str = _NOT_OBSERVED
+    outcome: str = ""
     met_stricter_limit: bool = False
     strictest_for_ns: int = 0
     strictest_at: int | None = None
@@ -111,6 +112,7 @@ class InjectionProof:
                 "" if member in self._may_exit else "it exited; if you expect that, add `may_exit: [target]` to the step"
             )
         reading = state.conditions.get(self.aim.node)
+        proof.outcome = (reading.outcome if reading is not None else "") or proof.outcome
         unobservable = reading is not None and Figure.UNOBSERVABLE in reading.measured
         hiding = next((other for other in overlapping if self._hidden_by(other.fault)), None) if no_effect else None
         proof.hidden = unobservable or hiding is not None

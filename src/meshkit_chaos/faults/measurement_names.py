@@ -46,3 +46,8 @@ class Figure(StrEnum):
     PODS_ON_DRAINED_NODES = "pods on drained nodes"
     PODS_NOT_READY = "pods not ready"
     """1 while the pod that replaces an evicted one is not ready."""
+    SYNCED_MARKER = "synced marker"
+    UNSYNCED_MARKER = "unsynced marker"
+    """1 if the marker is on the disk after a power loss."""
+    FILES_WRITTEN = "files written"
+    FILES_DAMAGED = "files damaged"

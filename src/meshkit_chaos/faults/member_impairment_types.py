@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, Literal, assert_never, cast, get_args
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.slo.quantities import Duration
@@ -25,7 +25,12 @@ ConditionName = Literal[
     "hit-process",
     "named-lever",
     "drain-node",
+    "discard-unsynced",
+    "damage-file",
 ]
+DESTRUCTIVE_CONDITIONS: Final[tuple[ConditionName, ...]] = ("discard-unsynced", "damage-file")
+"""The conditions that destroy data, which lifting them does not bring back."""
+Damage = Literal["truncate", "flip-bits", "delete"]
 DrainScope = Literal["node", "zone"]
 ProcessAction = Literal["kill", "stop", "pause"]
 
@@ -122,6 +127,19 @@ class NodeDrain(Struct, frozen=True, kw_only=True, tag_field="condition", tag="d
     scope: DrainScope
 
 
+class PowerLoss(Struct, frozen=True, kw_only=True, tag_field="condition", tag="discard-unsynced"):
+    """Discards what a stopped member had not synced to its own disk."""
+
+
+class FileDamage(Struct, frozen=True, kw_only=True, tag_field="condition", tag="damage-file"):
+    """Damages one file of a stopped member. ``seed`` chooses among the files that match ``path``, and the position."""
+
+    path: str
+    damage: Damage
+    bits: int = 1
+    seed: int = 0
+
+
 Condition = (
     DescriptorLimit
     | CpuLimit
@@ -133,6 +151,8 @@ Condition = (
     | ProcessHit
     | NamedLever
     | NodeDrain
+    | PowerLoss
+    | FileDamage
 )
 
 CONDITION_NAMES: Final[tuple[ConditionName, ...]] = tuple(name for name in get_args(ConditionName) if name != "drain-node")
@@ -161,7 +181,7 @@ def may_be_stricter(other: Condition, limit: Condition) -> bool:
             return isinstance(other, MemoryLimit) and (other.more < limit.more or other.growth < limit.growth)
         case IoLimit():
             return isinstance(other, IoLimit) and (other.size < limit.size or other.operations < limit.operations)
-        case MovedClock() | OtherCertificate() | ProcessHit() | NamedLever() | NodeDrain():
+        case MovedClock() | OtherCertificate() | ProcessHit() | NamedLever() | NodeDrain() | PowerLoss() | FileDamage():
             return False
         case _:
             assert_never(limit)
@@ -177,6 +197,8 @@ class Reading(Struct, frozen=True, kw_only=True):
     figures: dict[str, float] = {}
     unmeasured: str = ""
     """The reason why the figures cannot show whether the member reached the limit. Empty if they can."""
+    outcome: str | UnsetType = UNSET
+    """What exactly happened, if the fault's parameters leave that open, such as which file was damaged."""
 
     @classmethod
     def of(cls, lever: ConditionName, figures: Mapping[Figure, float], *, unmeasured: str = "") -> Reading:

@@ -15,7 +15,20 @@ from meshkit_chaos.slo import Duration, Ratio
 
 ParameterValue = str | float | bool
 ParameterType = Literal[
-    "duration", "ratio", "integer", "number", "rate", "size", "choice", "flag", "port", "names", "lever", "program", "pattern"
+    "duration",
+    "ratio",
+    "integer",
+    "number",
+    "rate",
+    "size",
+    "choice",
+    "flag",
+    "port",
+    "names",
+    "lever",
+    "program",
+    "pattern",
+    "glob",
 ]
 
 _RATE: Final = re.compile(r"\s*(\d+(?:\.\d+)?)\s*(bit|kbit|mbit|gbit)\s*")
@@ -36,6 +49,7 @@ _TYPE_DESCRIPTIONS: Final = {
     "lever": "the name of a custom action, such as drain",
     "program": "the name of a program, such as postgres",
     "pattern": "a regular expression, such as --port=[0-9]+",
+    "glob": "a path or glob relative to the member's directory, without `..` or variables, such as data/*.wal",
 }
 
 
@@ -94,12 +108,17 @@ def _is_valid_regex(text: str) -> bool:
         return False
 
 
+def _is_relative_glob(text: str) -> bool:
+    return text.isprintable() and "${" not in text and not {"", ".."} & set(text.split("/"))
+
+
 _TEXT_VALIDATORS: Final[dict[str, Callable[[str], object]]] = {
     "port": _NAME.fullmatch,
     "lever": _NAME.fullmatch,
     "names": lambda text: all(map(_NAME.fullmatch, names_in(text))),
     "program": re.compile(r"[^\s/]+").fullmatch,
     "pattern": _is_valid_regex,
+    "glob": _is_relative_glob,
 }
 """The validator for each parameter type whose values are text and not numbers."""
 
@@ -111,7 +130,7 @@ class Parameter:
     The type determines how values are written: ``duration`` (``5s``), ``ratio`` (``5%``), ``rate`` (``10mbit``, in bits per
     second), ``size`` (``64mb``), ``integer``, ``number``, ``choice`` (one of ``choices``), ``flag`` (``true`` or ``false``),
     ``port`` and ``lever`` (names from the environment file), ``names`` (comma-separated members, clients and roles),
-    ``program`` (a program name) or ``pattern`` (a regular expression).
+    ``program`` (a program name), ``pattern`` (a regular expression) or ``glob`` (files in a member's directory).
 
     Limits are inclusive, and are in seconds, a share from 0 to 1, bits per second, or bytes. A parameter without a default is
     required, unless it is ``optional``. ``gentler`` states whether a smaller or a larger value does less harm.
@@ -182,7 +201,7 @@ class Parameter:
                 return self.choices[int(number)]
             case "flag":
                 return "true" if number else "false"
-            case "integer" | "number" | "port" | "names" | "lever" | "program" | "pattern":
+            case "integer" | "number" | "port" | "names" | "lever" | "program" | "pattern" | "glob":
                 return f"{number:g}"
             case _:
                 assert_never(self.type)

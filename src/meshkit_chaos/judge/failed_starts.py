@@ -8,6 +8,7 @@ from typing import Final
 from meshkit_chaos.judge.host_overload_exemption import EXCUSED
 from meshkit_chaos.judge.host_resource_shortages import find_shortages
 from meshkit_chaos.judge.outside_changes import find_outside_changes
+from meshkit_chaos.judge.run_validity_checks import describe_file_damage
 from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
@@ -26,7 +27,8 @@ def judge_failed_starts(record: Record) -> Iterator[Finding]:
         reported.add(event.member)
         window = windows[event.node]
         in_revert = window.revert_intended is not None and window.revert_intended < entry.t
-        step = f"{'at the revert of' if in_revert else 'during'} {window.fault} ({event.node})"
+        step = f"{'at the revert of' if in_revert else 'during'} {window.fault}"
+        step += describe_file_damage(record, window, event.member) or f" ({event.node})"
         excuse = _find_other_cause(record, event, since=window.intended, until=entry.t)
         sentence = f"{event.member} could not start again {step}: {event.reason}"
         slow = "" if event.exited else "; if it only needs more time, raise `ready.within` and `rollback.within`"

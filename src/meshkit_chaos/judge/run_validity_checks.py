@@ -294,9 +294,16 @@ def _judge_fault_effect(record: Record, node: InjectNode, window: FaultWindow | 
         return assumption_finding(
             name, "invalid", f"no effect of {node.step.fault} ({node.id}) was observed on {detail}{why}", evidence
         )
-    return assumption_finding(
-        name, "pass", f"{node.step.fault} ({node.id}) took effect on {format_list(window.members)}", evidence
-    )
+    targets = format_list(f"{member}{describe_file_damage(record, window, member)}" for member in window.members)
+    return assumption_finding(name, "pass", f"{node.step.fault} ({node.id}) took effect on {targets}", evidence)
+
+
+def describe_file_damage(record: Record, window: FaultWindow, member: str) -> str:
+    """Return what an injection did to a member's file, as a suffix in parentheses. It is empty for other faults."""
+    if window.fault not in CATALOGUE or "damage-file" not in CATALOGUE[window.fault].pulls:
+        return ""
+    effects = (event for _, event in record.of(ev.EffectObserved) if (event.node, event.member) == (window.node, member))
+    return next((f" ({event.detail})" for event in effects if event.bit), "")
 
 
 def _impact_may_be_missed(record: Record, window: FaultWindow) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from meshkit_chaos.faults import CATALOGUE, Aim, Fault, Shape, parse_size, size_text
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
+from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.plan.graph_node_types import Capabilities, InjectNode, Node, RevertNode
 from meshkit_chaos.plan.overlapping_faults import (
     certain_targets,
@@ -29,6 +30,7 @@ from meshkit_chaos.scenario.step_count import MAX_STEPS, count_expanded_steps
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.probe import ReadyCheck
 
+_MIN_JOURNALED_DISK = "16mb"
 _TARGET_MEMBERS_HINT = "target members instead, or choose another fault"
 
 
@@ -114,6 +116,8 @@ def _check_fault_steps(
             reason = f"{step.fault} drains nodes, which an environment of kind {environment.kind} does not have"
             hint = "use an environment of kind `kubernetes`, or the fault stop"
             yield PlanRejection(step=step.id, key="fault", reason=reason, hint=hint)
+        elif fault.levers.intersection(DESTRUCTIVE_CONDITIONS) - capabilities.all_levers:
+            yield _reject_storage_fault(step, environment, capabilities)
         elif missing := sorted(fault.levers - capabilities.all_levers - {"select-version"}):
             reason = (
                 f"fault {step.fault} needs the actions {', '.join(missing)}, which this {environment.kind} environment does "
@@ -143,6 +147,17 @@ def _check_fault_steps(
             yield PlanRejection(step=step.id, key="target", reason=f"{count} members exceed the blast radius of {max_members}")
         elif not parameter_problems and (reason := _dry_run_injection(step, fault, environment, capabilities.members)):
             yield PlanRejection(step=step.id, key="target", reason=reason)
+
+
+def _reject_storage_fault(step: FaultStep, environment: EnvironmentDescription, capabilities: Capabilities) -> PlanRejection:
+    """Explain why a fault that destroys data cannot work in this environment."""
+    if "damage-file" in capabilities.conditions:
+        reason = f"{step.fault} needs a separate disk for each member"
+        hint = kind_of(environment).missing_levers_hint(environment, ("discard-unsynced",))
+    else:
+        reason = f"{step.fault} changes a member's files, which is not possible in an environment of kind {environment.kind}"
+        hint = "use an environment of kind `process`, or the fault kill"
+    return PlanRejection(step=step.id, key="fault", reason=reason, hint=hint)
 
 
 def _check_allowed_exits(
@@ -205,6 +220,10 @@ def _check_parameters(step: FaultStep, fault: Fault, environment: EnvironmentDes
             reason = f"there is no member, client or role {name!r}" + _did_you_mean(name, known)
             yield PlanRejection(step=step.id, key="with", reason=reason)
     yield from _check_named_levers(step, fault, environment)
+    if "discard-unsynced" in fault.pulls and 0 < environment.disk < parse_size(_MIN_JOURNALED_DISK):
+        reason = f"{step.fault} needs a file system with a journal, which does not fit in {size_text(environment.disk)}"
+        hint = f"set `disk: {_MIN_JOURNALED_DISK}` or more in {environment.path}"
+        yield PlanRejection(step=step.id, key="fault", reason=reason, hint=hint)
     if "fill-disk" in fault.pulls and parse_size(str(fault.completed(step.parameters)["left"])) >= environment.disk > 0:
         reason = f"the members' disks have only {size_text(environment.disk)}, so leaving that much free would have no effect"
         yield PlanRejection(step=step.id, key="with", reason=reason, hint="use a smaller value, such as 0b")

@@ -27,6 +27,7 @@ from meshkit_chaos.faults import CATALOGUE, Aim, Join, LeverCall, MemberState, P
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_call
+from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.faults.node_drains import has_moved
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
 from meshkit_chaos.plan import (
@@ -232,6 +233,9 @@ class FaultExecutor:
             others = calls[: len(calls) - len(starts)]
             if self._must_run_at_once(others):
                 await self._pull_at_once(others, until=until)
+            elif any(lever_name(call) in DESTRUCTIVE_CONDITIONS for call in others):  # a later target would have time to sync
+                for _, batch in itertools.groupby(others, key=lever_name):
+                    await self._pull_at_once(tuple(batch), until=until)
             else:
                 for call in others:
                     await self._pull_lever(call, until=until)
@@ -497,7 +501,8 @@ class FaultExecutor:
         success.
         """
         for member, problem in missing.items():
-            self._emit(ev.EffectObserved(node=node, member=member, bit=not problem, detail=problem or effect))
+            outcome = self._injections[node].proof.members[member].outcome
+            self._emit(ev.EffectObserved(node=node, member=member, bit=not problem, detail=problem or outcome or effect))
 
     async def _record_final_evidence(self, node: str) -> Mapping[str, MemberState]:
         """Observe the members before a revert, record the fault's impact and any missing effect, and return their states."""

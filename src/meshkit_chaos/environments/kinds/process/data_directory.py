@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from meshkit_chaos.environments.kinds.process.loop_mounted_disk import has_disk, make_disk, unmount_disks
+from meshkit_chaos.environments.kinds.process.loop_mounted_disk import has_disk, make_disk, sync_disk, unmount_disks
 from meshkit_chaos.errors import CannotRun
 
 Owner = tuple[int, int]
@@ -56,6 +56,7 @@ def reset_member_folder(folder: Path, files: Mapping[str, str], *, keep: str, ow
             shutil.rmtree(entry) if entry.is_dir() and not entry.is_symlink() else entry.unlink()
     _write_files(folder, files)
     _change_owner(folder, owner)
+    sync_disk(folder)
 
 
 def open_log(path: Path, *, owner: Owner | None = None) -> BinaryIO:

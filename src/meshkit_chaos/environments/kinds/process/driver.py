@@ -18,6 +18,7 @@ from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.network.host_support import require_network_support
 from meshkit_chaos.plan import Plan
+from meshkit_chaos.plan.data_destruction import destructive_actions
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
@@ -41,6 +42,7 @@ class ProcessDriver(Driver):
             overrides=request.variables,
             may_run=request.may_run,
             both_versions=needs_both_versions(request.description, request.plan),
+            may_lose_power=request.plan is not None and "discard-unsynced" in destructive_actions(request.plan.scenario),
         )
 
     def open(self, state: EnvironmentState, folder: Path) -> StandingEnvironment:

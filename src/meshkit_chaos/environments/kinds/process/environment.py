@@ -28,6 +28,7 @@ from meshkit_chaos.environments.installed_versions import InstalledVersions
 from meshkit_chaos.environments.kinds.process.certificates import issue_certificates, with_certificates
 from meshkit_chaos.environments.kinds.process.check_and_command_runner import MemberChecker
 from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder, reset_member_folder
+from meshkit_chaos.environments.kinds.process.loop_mounted_disk import prepare_for_power_loss, sync_disk
 from meshkit_chaos.environments.kinds.process.member_impairments import MemberConditions
 from meshkit_chaos.environments.kinds.process.member_impairments.apply_and_revert_lifecycle import SIGNAL_GRACE_S
 from meshkit_chaos.environments.kinds.process.member_launcher import (
@@ -120,6 +121,7 @@ class ProcessEnvironment:
         self._state: EnvironmentState | None = None
         self._resolve: Callable[[], EnvironmentState] | None = None
         self._folder: Path | None = None
+        self._may_lose_power = False
         self._specs: dict[str, MemberSpec] = {}
         self._long_running: dict[str, MemberSpec] = {}
         self._processes = MemberProcesses(marker=marker, data=data, secrets=self.secrets)
@@ -141,10 +143,12 @@ class ProcessEnvironment:
         overrides: Mapping[str, str],
         may_run: Allowlist = NO_COMMANDS,
         both_versions: bool = False,
+        may_lose_power: bool = False,
     ) -> ProcessEnvironment:
         """Create an environment that is not deployed yet. Nothing is resolved, written or started before ``deploy``.
 
-        ``overrides`` holds the ``--var`` values, and ``may_run`` the commands that the user allowed.
+        ``overrides`` holds the ``--var`` values, and ``may_run`` the commands that the user allowed. With
+        ``may_lose_power``, the members' disks are made for the fault ``power-loss``.
         """
         data = str(Path(tempfile.gettempdir()) / f"{DATA_PREFIX}{marker}")
         environment = cls(marker=marker, data=data, description=description, may_run=may_run)
@@ -159,6 +163,7 @@ class ProcessEnvironment:
         environment._resolve = resolve
         environment._folder = folder
         environment._installs_both_versions = both_versions
+        environment._may_lose_power = may_lose_power
         return environment
 
     @classmethod
@@ -218,6 +223,9 @@ class ProcessEnvironment:
         await asyncio.to_thread(issue_certificates, self._description, Path(self.data_folder), self._specs.values())
         await self._install_binaries()
         await self._start_network()
+        disks = [Path(spec.folder) for spec in self._specs.values() if spec.disk and self._may_lose_power]
+        for disk in disks:
+            prepare_for_power_loss(disk)
         steps = StartSteps(
             start=self._spawn,
             until_ready=self._wait_until_ready,
@@ -228,6 +236,8 @@ class ProcessEnvironment:
         members = await self._verify_members_running()
         for member in members:
             verify_running_binaries([member], self._state_of(member.name))
+        for disk in disks:  # what was installed and set up must survive
+            await asyncio.to_thread(sync_disk, disk)
         return members
 
     @property

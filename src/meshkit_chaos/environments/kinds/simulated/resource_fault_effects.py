@@ -26,6 +26,7 @@ from meshkit_chaos.faults import (
     condition_name,
 )
 from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import FileDamage, PowerLoss
 from meshkit_chaos.scenario.environment_file_model import NamedLeverDescription
 
 _CPU_PER_REQUEST_S: Final = 0.005
@@ -76,6 +77,13 @@ def simulated_figures(condition: Condition) -> Mapping[Figure, float]:
                 Figure.CLOCK_DRIFT_REQUESTED: gains,
                 Figure.CLOCK_READERS: 1.0,
                 Figure.PROCESSES_OUTSIDE: 0.0,
+            }
+        case PowerLoss() | FileDamage():  # a simulated member syncs every write, and repairs its files
+            return {
+                Figure.SYNCED_MARKER: 1.0,
+                Figure.UNSYNCED_MARKER: 0.0,
+                Figure.FILES_WRITTEN: 1.0,
+                Figure.FILES_DAMAGED: 1.0,
             }
         case OtherCertificate():
             return handshake_figures(condition)

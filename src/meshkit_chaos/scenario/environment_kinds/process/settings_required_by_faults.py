@@ -34,6 +34,8 @@ _REQUIREMENTS: Final[dict[ConditionName, ConditionRequirement]] = {
     "hit-process": ConditionRequirement(),
     "named-lever": ConditionRequirement(is_met=lambda description: bool(description.named_levers), write="`named_levers`"),
     "move-clock": ConditionRequirement(is_met=lambda description: bool(description.clock), write="`clock: wall`"),
+    "discard-unsynced": _NEEDS_OWN_DISK,
+    "damage-file": ConditionRequirement(),
 }
 
 

@@ -24,10 +24,12 @@ from meshkit_chaos.environments.actions.one_off_handler_interface import LocalMe
 from meshkit_chaos.environments.kinds.process.certificates import with_certificates
 from meshkit_chaos.environments.kinds.process.member_impairments.handler_interface import MemberContext
 from meshkit_chaos.environments.kinds.process.member_impairments.handler_registry import CONDITION_HANDLERS
+from meshkit_chaos.environments.kinds.process.member_impairments.stored_data_faults import StoredDataFaults
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import ConditionName, Impose, Lift, ProcessHit, Reading, condition_name
+from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.process.settings_required_by_faults import available_conditions, required_setting
@@ -58,6 +60,7 @@ class MemberConditions:
         self._marker, self._description, self._running = marker, description, running
         self._access = access
         self._actions = MemberActions(data, description, running, access)
+        self._stored_data = StoredDataFaults(data / ".stored-data")
         self._changing: set[tuple[str, ConditionName]] = set()
 
     def prepare_spec(self, spec: MemberSpec) -> MemberSpec:
@@ -76,6 +79,12 @@ class MemberConditions:
         if isinstance(call, Impose) and name not in available_conditions(self._description):
             message = f"environment {self._description.name} does not support {name}"
             raise EnvironmentProblem(message, hint=f"add {required_setting(name)} to the environment file")
+        await self._stored_data.wait_until_idle(spec.name)
+        if name in DESTRUCTIVE_CONDITIONS:
+            if isinstance(call, Impose):
+                await self._prepare_data_loss(spec)
+            await self._stored_data.change(call, with_certificates(spec, self._description, self._folder.parent))
+            return
         if name in ACTION_HANDLERS:
             async with self.lift_throttles_if_slow(spec, after_s=_signal_grace_s(call, self._description)):
                 await self._actions.change(call, spec)
@@ -90,6 +99,13 @@ class MemberConditions:
                 await self.reapply_after_start(spec, ready=True)  # the handler restarted the member
         finally:
             self._changing.discard((spec.name, name))
+
+    async def _prepare_data_loss(self, spec: MemberSpec) -> None:
+        """Require that the member is down, and release its disk's throttle. The next start throttles the new device."""
+        if spec.name in self._running():
+            raise EnvironmentProblem(f"the data of {spec.name} cannot be changed, because it is still running")
+        if "limit-io" in self._used_conditions(spec.name):
+            await CONDITION_HANDLERS["limit-io"].apply(self._held(spec, "limit-io"), ())
 
     async def _change_layer(self, call: Impose | Lift, spec: MemberSpec, name: ConditionName) -> None:
         """Record a lasting fault, such as a CPU limit, and then apply it, or revert the fault and then delete its record.
@@ -154,6 +170,8 @@ class MemberConditions:
         them would delay other scheduled work.
         """
         readings = await self._actions.seen(spec, frozen=bool(running) and running[0].stopped)
+        await self._stored_data.wait_until_idle(spec.name)
+        readings |= self._stored_data.seen(spec.name)
         for name in self._used_conditions(spec.name):
             member = self._held(spec, name, running)
             layers = [call.layer for call in _load_layers(member.notes)]

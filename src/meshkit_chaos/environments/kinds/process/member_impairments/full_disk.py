@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.process.loop_mounted_disk import disks_unavailable_reason, has_disk
+from meshkit_chaos.environments.kinds.process.loop_mounted_disk import disks_unavailable_reason, has_disk, sync_own_change
 from meshkit_chaos.environments.kinds.process.member_impairments.cgroups import read_number, read_words
 from meshkit_chaos.environments.kinds.process.member_impairments.handler_interface import MemberContext
 from meshkit_chaos.environments.kinds.process.member_impairments.resource_exhaustion_log_errors import (
@@ -22,7 +22,7 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, DiskFill
 from meshkit_chaos.faults.measurement_names import Figure
 
-_FILLER_FILE: Final = ".filled-by-meshkit-chaos"
+FILLER_FILE: Final = ".filled-by-meshkit-chaos"
 _FILL_RECORD: Final = "left"
 _BLOCK: Final = 4096
 
@@ -40,7 +40,7 @@ class FullDiskHandler:
     async def apply(self, member: MemberContext, conditions: Sequence[Condition]) -> None:
         """Fill a member's dedicated disk as the strictest fault in ``conditions`` requires, or free it if there is none."""
         left = min((item.left for item in conditions if isinstance(item, DiskFill)), default=None)
-        file = Path(member.spec.folder) / _FILLER_FILE
+        file = Path(member.spec.folder) / FILLER_FILE
         try:
             if left is None:
                 file.unlink(missing_ok=True)
@@ -48,12 +48,13 @@ class FullDiskHandler:
                 _resize_filler(file, left, member)
             else:
                 raise EnvironmentProblem(f"{member.spec.name} has no disk of its own, and a shared disk is never filled")
+            sync_own_change(file.parent)
         except OSError as error:
             raise EnvironmentProblem(f"the disk of {member.spec.name} cannot be filled or freed: {error.strerror}") from error
 
     async def measure(self, member: MemberContext) -> Mapping[Figure, float] | None:
         """Measure the free space and the failed writes on a member's filled disk. Returns None if it is not filled."""
-        file = Path(member.spec.folder) / _FILLER_FILE
+        file = Path(member.spec.folder) / FILLER_FILE
         if not file.exists():
             return None
         free = _free_bytes(file.parent)

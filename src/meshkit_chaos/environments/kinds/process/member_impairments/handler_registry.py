@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from meshkit_chaos.environments.kinds.process.loop_mounted_disk import disks_unavailable_reason
 from meshkit_chaos.environments.kinds.process.member_impairments.certificate_replacement import CertificateHandler
 from meshkit_chaos.environments.kinds.process.member_impairments.clock_shift import ClockShiftHandler
 from meshkit_chaos.environments.kinds.process.member_impairments.cpu_limit import CpuLimitHandler
@@ -27,4 +28,6 @@ CONDITION_HANDLERS: Final[dict[ConditionName, ConditionHandler]] = {
 
 def condition_unavailable_reason(name: ConditionName) -> str:
     """Return why this machine cannot impose a kind of lasting fault, such as ``limit-cpu``, or "" if it can."""
+    if name == "discard-unsynced":
+        return disks_unavailable_reason()
     return CONDITION_HANDLERS[name].unavailable_reason() if name in CONDITION_HANDLERS else ""

@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from meshkit_chaos.environments.kinds.process.loop_mounted_disk import sync_own_change
+
 _DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _MAX_FILE_BYTES: Final = 1024 * 1024
 
@@ -24,7 +26,7 @@ class MemberFolder:
 
     def text(self, path: str) -> str:
         """Return the content of a file below the directory, or an empty string if it does not exist."""
-        with contextlib.suppress(FileNotFoundError), self._open_parent(path) as (folder, name):
+        with contextlib.suppress(FileNotFoundError), self.open_parent(path) as (folder, name):
             descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
             with os.fdopen(descriptor, "rb") as file:
                 return file.read(_MAX_FILE_BYTES).decode(errors="replace")
@@ -44,17 +46,18 @@ class MemberFolder:
 
     def _overwrite(self, path: str, text: str) -> None:
         """Overwrite a file in place, which needs no new disk space. Raises OSError if the file is a link."""
-        with self._open_parent(path) as (folder, name):
+        with self.open_parent(path) as (folder, name):
             descriptor = os.open(name, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
             with os.fdopen(descriptor, "wb") as file:
                 if os.fstat(descriptor).st_nlink != 1:
                     raise OSError(errno.EPERM, f"{path} is a link to another file")
                 file.write(text.encode())
                 file.truncate()
+                sync_own_change(self._folder, descriptor)
 
     def _rename_over(self, path: str, text: str) -> None:
         """Write a private temporary file and rename it over ``path``."""
-        with self._open_parent(path) as (folder, name):
+        with self.open_parent(path) as (folder, name):
             new, owner = f".{name}.new", os.fstat(folder)
             with contextlib.suppress(FileNotFoundError):
                 os.unlink(new, dir_fd=folder)
@@ -63,10 +66,13 @@ class MemberFolder:
                 file.write(text.encode())
                 if owner.st_uid != os.getuid():
                     os.fchown(descriptor, owner.st_uid, owner.st_gid)
+                file.flush()
+                sync_own_change(self._folder, descriptor)
             os.rename(new, name, src_dir_fd=folder, dst_dir_fd=folder)
+            sync_own_change(self._folder, folder)
 
     @contextlib.contextmanager
-    def _open_parent(self, path: str) -> Iterator[tuple[int, str]]:
+    def open_parent(self, path: str) -> Iterator[tuple[int, str]]:
         """Yield a descriptor of a path's parent directory, opened without following links, and the file's name."""
         *steps, name = PurePosixPath(path).parts
         folder = os.open(self._folder, _DIRECTORY_FLAGS)

@@ -1,0 +1,80 @@
+"""Applies a power loss or file damage to a stopped member once, and keeps the evidence until the fault is reverted."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+from pathlib import Path
+
+from meshkit_chaos.environments.kinds.process.loop_mounted_disk import discard_unsynced, sync_disk
+from meshkit_chaos.environments.kinds.process.member_impairments.file_damage import damage_file, list_own_files
+from meshkit_chaos.environments.kinds.process.member_impairments.full_disk import FILLER_FILE
+from meshkit_chaos.environments.process_lookup_by_marker import log_name
+from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Impose, Lift, Reading
+from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import FileDamage
+from meshkit_chaos.json_codec import decode, encode
+
+
+class StoredDataFaults:
+    """The faults that destroy the data of an environment's members. Their evidence is kept below ``folder``."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._working: dict[str, asyncio.Future[str]] = {}
+
+    async def wait_until_idle(self, member: str) -> None:
+        """Wait until the member's directory can be used. Work on it continues even if its caller was cancelled."""
+        if member in self._working and not self._working[member].done():
+            await asyncio.shield(self._working[member])
+
+    async def change(self, call: Impose | Lift, spec: MemberSpec) -> None:
+        """Destroy data unless this injection has done so, or forget the injection. Raises EnvironmentProblem."""
+        evidence = self._folder / spec.name / hashlib.sha256(call.layer.encode()).hexdigest()[:32]
+        if isinstance(call, Lift):
+            evidence.unlink(missing_ok=True)
+        elif not evidence.exists():
+            work = self._working[spec.name] = asyncio.get_running_loop().run_in_executor(None, _apply, call, spec, evidence)
+            if problem := await asyncio.shield(work):
+                raise EnvironmentProblem(f"the data of {spec.name} cannot be changed: {problem}")
+
+    def seen(self, member: str) -> dict[str, Reading]:
+        """Return the evidence of the faults on a member that are not reverted yet, by injection."""
+        contents = (file.read_bytes() for file in (self._folder / member).glob("*"))
+        return dict(decode(content, tuple[str, Reading]) for content in contents if content)
+
+
+def _apply(call: Impose, spec: MemberSpec, evidence: Path) -> str:
+    """Apply a fault and save its evidence. Return the error, or an empty string."""
+    try:
+        evidence.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+        reading = _damage(spec, call.condition) if isinstance(call.condition, FileDamage) else _lose_power(spec)
+        evidence.write_bytes(encode((call.layer, reading)))
+    except OSError as error:
+        return str(error)
+    return ""
+
+
+def _damage(spec: MemberSpec, request: FileDamage) -> Reading:
+    spared = (FILLER_FILE if spec.disk else log_name(spec.name),)
+    damaged, outcome = damage_file(Path(spec.folder), request, spared=spared)
+    sync_disk(Path(spec.folder))
+    return Reading(lever="damage-file", figures={Figure.FILES_DAMAGED.value: float(damaged)}, outcome=outcome)
+
+
+def _lose_power(spec: MemberSpec) -> Reading:
+    folder = Path(spec.folder)
+    written = sum(not _is_deployed_file(spec, path, status.st_size) for path, status in list_own_files(folder).items())
+    synced, unsynced = discard_unsynced(folder)
+    figures = {Figure.SYNCED_MARKER: synced, Figure.UNSYNCED_MARKER: unsynced, Figure.FILES_WRITTEN: written}
+    return Reading.of("discard-unsynced", {name: float(value) for name, value in figures.items()})
+
+
+def _is_deployed_file(spec: MemberSpec, path: str, size: int) -> bool:
+    """Return whether the tool wrote this file, and the member has not changed it."""
+    if path not in spec.files:
+        return path == FILLER_FILE
+    content = spec.files[path].encode()
+    return size == len(content) and Path(spec.folder, path).read_bytes() == content
