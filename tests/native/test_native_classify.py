@@ -97,8 +97,9 @@ def test_non_native_file_is_rejected_with_a_reason(data: bytes, binary_class: st
 
 
 def test_runtime_signature_overrides_the_toolchain() -> None:
-    """Code compiled ahead of time is still rejected if it contains IL metadata."""
-    facts = facts_of(elf(sections=DOTNET, body=toolchain_signatures.METADATA))
+    """Code compiled ahead of time may carry an assembly as data, but not a runtime that could execute it."""
+    assert facts_of(elf(sections=DOTNET, body=toolchain_signatures.METADATA)).binary_class == "native"
+    facts = facts_of(elf(sections=DOTNET, body=toolchain_signatures.METADATA + b"coreclr_initialize"))
     assert (facts.binary_class, facts.toolchain) == ("jit", "dotnet")
 
 

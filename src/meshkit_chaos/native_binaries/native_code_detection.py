@@ -164,7 +164,8 @@ def _find_jit_evidence(source: ByteSource, image: ExecutableHeaders, scan: ScanR
     found = scan.marks
     if image.managed:
         yield "it is a .NET assembly: it has a CLR header"
-    if "metadata" in found:
+    # Native AOT cannot execute IL, so an assembly inside such a program is only data. A runtime has its own signatures.
+    if "metadata" in found and not (found["metadata"] < image.end and _detect_toolchain(source, image, found)[0] == "dotnet"):
         yield f"it contains IL metadata (BSJB at byte {found['metadata']})"
     if "bundle" in found:
         begins = int.from_bytes(source.read(max(0, found["bundle"] - 8), 8), "little")
