@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import venv
 from pathlib import Path
 from typing import Any
 
@@ -58,6 +59,7 @@ def untrack_chaos_directory(project: MadeUpRepository) -> None:
         ({RULES: "from shared import RECOVERS"}, {"src/shared/__init__.py": BROKEN}, "shared"),
         ({RULES: "open('CHECKOUT/data/a')"}, {"data/a": "1"}, "data/a"),
         ({"a": ""}, {"requirements.txt": "raft==2"}, "requirements.txt"),
+        ({RULES: "from app.more import RECOVERS"}, {"app/more.py": BROKEN}, "app/more.py"),
         ({"a": ""}, mesh(more="env: {FAST: '1'}"), "starts the members"),
         (mesh(more="  tool: {path: ../version.h, native: any}"), {"version.h": "1"}, "the binary tool"),
     ],
@@ -135,3 +137,17 @@ def test_bisect_stops_at_a_build_that_never_starts(project: MadeUpRepository) ->
     assert (result["runs"], result["runs_without_verdict"]) == (5, 5)
     assert "ImportError" in result["most_common_problem"]
     assert "5 of 5 runs had no verdict" in Path("chaos-bisect/bisect.html").read_text()
+
+
+@pytest.mark.parametrize(("search_path", "is_compared"), [("${binary.app}", False), ("${binary.app}/app", True)])
+def test_editable_install_must_not_replace_the_build(project: MadeUpRepository, search_path: str, is_compared: bool) -> None:
+    """A test program beside the environment file may import the build, if PYTHONPATH takes precedence over the checkout."""
+    venv.create(prefix := project.folder.parent / "venv", symlinks=True)
+    (next(prefix.glob("lib/*/site-packages")) / "app.pth").write_text(f"{project.folder}/app\n")
+    project.commit(
+        "Set up",
+        mesh(app="path: ..", more=f'env: {{PYTHONPATH: "{search_path}"}}') | {"chaos/server.py": "import restart_rules"},
+    )
+    project.edit("Use it", "chaos/mesh.yaml", 'python3, "${binary.app}', f'{prefix}/bin/python, "${{environment.dir}}')
+    project.commit("Change", {RULES: BROKEN})
+    assert ("not compared" not in str(compare_last_commit(code=2)["notes"])) is is_compared

@@ -121,7 +121,11 @@ class CommitRunner:
 
     def describe_borrowed_files(self, commit: Commit) -> Iterator[str]:
         """Yield a note if newer files, other than the YAML files, were added to a commit to build it."""
-        if names := [one_line(path) for path in self.builds.known[commit.id].borrowed if not path.endswith(".yaml")]:
+        build, varied = self.builds.known[commit.id], self.builds.recipe.varied
+        names = [one_line(path) for path in build.borrowed if not path.endswith(".yaml")]
+        if names and (
+            build.images or any(one.build or Path(name).is_relative_to(one.path) for name in names for one in varied)
+        ):
             yield f"{commit.short} lacks {format_list(names)}, so it was built with the newest version."
 
     def run(self, scenario: Scenario, commit: Commit, *, aim: InjectionPoint, purpose: TrialPurpose) -> CommitTrial:

@@ -13,6 +13,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.bisect.editable_installs import find_editable_sources
 from meshkit_chaos.bisect.single_commit_runner import CommitRunner
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.environments.shared_template_variables import with_variables
@@ -64,6 +65,13 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
         )
     if unused := [name for name, digest in after.digests.items() if name not in used and digest != before.digests[name]]:
         sentences.append(f"Changes to the binary {format_list(unused)} are not compared, because no command uses it.")
+    editable = set(find_editable_sources(recipe, repository.root))
+    modules = [Path(path) for path in changed if path.endswith(".py")]
+    if shadowing := sorted(str(one) for one in editable if any(path.with_suffix("").is_relative_to(one) for path in modules)):
+        sentences.append(
+            f"Changes in {format_list(map(repr, shadowing))} are not compared, because Python imports that code from your "
+            "checkout (`pip install -e`). Set PYTHONPATH under `env` to the directory in ${binary.NAME} that has the package."
+        )
     is_built = after.images or any(binary.build for binary in recipe.varied)
     if not is_built and (lists := sorted(filter(_DEPENDENCY_LISTS.fullmatch, changed - files))):
         sentences.append(
@@ -114,17 +122,19 @@ class _InputFinder:
         """
         named, found = set(self._named_paths()), set[str]()
         built = self._builds.with_binaries_of(self._environment, commit).binaries
+        imported, provided, mentioned = set[str](), set[str](), set[str]()
         for binary in (one for one in self._recipe.varied if one.native == "any"):
             copy = Path(built[binary.name].path)
-            files = [file for file in copy.rglob("*") if not file.is_symlink()] if copy.is_dir() else [copy]
-            imported: set[str] = set()
-            for text in map(_read_text, files):
+            files = list(copy.rglob("*")) if copy.is_dir() else [copy]
+            provided.update(file.stem for file in files)
+            if any(f"${{binary.{binary.name}}}/.." in text for one in self._environment.members for text in launch_texts(one)):
+                provided.add(binary.name)
+            for text in (_read_text(file) for file in files if not file.is_symlink()):
                 named.update(self._checkout_paths_in(text))
-                imported |= _imported_names(text)
-            if has_same_builds or not binary.build:  # a module that it lacks may be installed with `pip install -e`
-                found |= set(filter(self._is_outside_builds, self._modules_named(imported - {file.stem for file in files})))
-            if named and copy.is_file():
-                found |= {path for path in self._relevant - {binary.path} if _mentions(_read_text(copy), path)}
+                imported.update(_imported_names(text) if has_same_builds or not binary.build else ())
+                mentioned.update(re.findall(r"/([\w.-]+)", text) if text.startswith("#!") else ())
+        found |= self._modules_named(imported - provided)  # they may be installed from the checkout
+        found |= {path for path in self._relevant if named and Path(path).name in mentioned and self._is_outside_builds(path)}
         if has_same_builds and self._may_run_other_code(named):
             found |= self._relevant
         for path in self._with_included_files(named):
@@ -167,7 +177,7 @@ class _InputFinder:
                 file.parent / word.lstrip("/") for word in set(re.findall(r"[\w./*-]*[\w*]\.\w+|\.env\b", _read_text(file)))
             ]
             found = [one for one in found if "*" in one.name or os.path.isfile(one)]  # noqa: PTH113  # the word may be too long
-            found += [one for one in file.rglob("*") if one.is_symlink()] if os.path.isdir(file) else []  # noqa: PTH112
+            found += [one for one in file.rglob("*") if one.is_symlink()] if os.path.lexists(file) else []
             if file in self._recipe.sources.inputs and file.suffix in (".yaml", ".yml"):  # it also names files in its images
                 found = [one for one in found if one.suffix not in _CODE_SUFFIXES and "ockerfile" not in one.name]
             pending += sorted(set(self._inside(found)).difference(pending, self._documents))
@@ -180,7 +190,16 @@ class _InputFinder:
         patterns += [f"{Path(path).parent}/*{file.suffix}"] if file.suffix in _CODE_SUFFIXES and file.suffix != ".sh" else []
         patterns = [pattern.removeprefix("./").replace("[", "[[]") for pattern in patterns]
         found = {one for one in self._relevant if path.startswith(f"{one}/") or any(fnmatchcase(one, p) for p in patterns)}
-        return found | self._modules_named(_imported_names(_read_text(file)))
+        text = _read_text(file)
+        imported = _imported_names(text)
+        found |= self._modules_named(imported)
+        if file.suffix == ".py" and not re.search(r"sys\.path|__file__", text):
+            # Python looks beside the script first. A module anywhere else is reached through its build.
+            beside = {one: Path(os.path.relpath(one, Path(path).parent)).parts for one in found}
+            return {
+                one for one, parts in beside.items() if len(parts) == 1 or parts[0] in imported or self._is_outside_builds(one)
+            }
+        return found
 
     def _modules_named(self, names: set[str]) -> set[str]:
         code = (path for path in self._relevant if path.endswith(_CODE_SUFFIXES))
@@ -204,10 +223,6 @@ class _InputFinder:
 def _is_code(file: Path) -> bool:
     is_executable = os.access(file, os.X_OK) and file.is_file()
     return is_executable or file.suffix in _CODE_SUFFIXES or _read_text(file).startswith("#!")
-
-
-def _mentions(text: str, path: str) -> bool:
-    return bool(re.search(rf"/{re.escape(Path(path).name)}\b", text))
 
 
 def _imported_names(text: str) -> set[str]:

@@ -133,11 +133,9 @@ def bisect_command(
 ) -> int:
     """Find the commit that made SCENARIO fail, even if it fails only intermittently.
 
-    If --bad is older than --good, find the commit that fixed SCENARIO instead.
-
     Each commit is built as the environment's `binaries` or its Compose files describe. All builds run with the scenario and
     environment files of the newest commit. Without SCENARIO, the command picks the most severe failing scenario in the history.
-    To resume a search, run the same command again.
+    To resume a search, run the same command again. If --bad is older than --good, the search is for the fix.
 
     Exits with code 0 if the commit was found or there is nothing to search, and with code 2 if the search has no answer.
     """

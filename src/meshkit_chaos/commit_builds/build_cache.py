@@ -109,6 +109,11 @@ def derive_recipe(
             "same code",
             hint=f"in `command`, replace its path with ${{binary.{varied[0].name}}}",
         )
+    if missing := [(one.name, path) for one in fixed if (path := repository.relative_path(Path(one.path)))]:
+        raise UsageError(
+            f"binary {missing[0][0]} has no `build` command, and commit {commit.short} does not contain {missing[0][1]}",
+            hint="check its `path`, commit the files, or add the command that builds them",
+        )
     raise UsageError(
         f"no binary of environment {environment.name} is built from {repository.root}, so every commit would run the same code",
         hint="list the program or its source directory under `binaries:`, such as `app: {path: ../src, native: any}`, and use "

@@ -43,7 +43,11 @@ def find_ignored_paths(root: Path) -> list[Path]:
     if not git_output(root, "ls-files"):
         return []
     names = git_output(root, "ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory").split("\0")
-    return [root / name for name in names if name and not is_skipped(root / name)]
+    return [
+        root / name
+        for name in names
+        if name and not any(is_skipped(root / one) for one in (Path(name), *Path(name).parents[:-1]))
+    ]
 
 
 def list_content(root: Path, *, without: Collection[Path] = ()) -> list[Entry]:

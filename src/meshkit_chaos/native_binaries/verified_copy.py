@@ -70,6 +70,7 @@ def copy_and_verify(
                 found = (examine(file.fileno(), path=str(built)),)
     except NotReadable as error:
         hint = "build it with `meshkit-chaos native build --env FILE --allow-commands`, where FILE is the environment file"
+        hint = "check its `path`, which is relative to the environment file" if is_source else hint
         raise EnvironmentProblem(f"binary {name}: {error.message.replace(str(copy), str(built))}", hint=hint) from error
     facts = structs.replace(found[0], path=str(built))
     violations = find_violations(*found, requirement=requirement, runtime=runtime, digest=digest)
