@@ -98,6 +98,23 @@ def test_only_jobs_that_build_check_out_lfs_files_and_submodules(team):
     assert ["lfs: true, submodules: recursive" in line for line in checkouts] == [True, False, False, True]
 
 
+@pytest.mark.parametrize(
+    ("platform", "file", "setting"),
+    [
+        ("github", "*nightly.yml", "fetch-depth: 0"),
+        ("azure", "*run-steps.yml", 'fetchDepth: "0"'),
+        ("gitlab", "chaos.yml", 'GIT_DEPTH: "0"'),
+    ],
+)
+def test_jobs_that_upgrade_from_the_last_release_check_out_the_history(team, platform, file, setting):
+    """A shallow clone has no tags."""
+    Path("released.yaml").write_text(
+        "{version: 1, name: released, kind: simulated, members: [a], upgrade: {from: last-release}}"
+    )
+    assert run([*(platform if word == "github" else word for word in INIT), "--env=released.yaml"]) == 0
+    assert setting in next(Path().rglob(file)).read_text()
+
+
 def test_every_dependency_is_pinned_to_its_tested_version(generated):
     """The install step applies the constraints."""
     pins = dict(re.findall(r"^([\w-]+)==(\S+)", generated[Path("chaos-constraints.txt")], re.MULTILINE))

@@ -69,9 +69,9 @@ def test_the_gate_credits_the_new_build_only(place, tmp_path):
     (tmp_path / "chaos-gate.yaml").write_text("{version: 1, match: digest, requirements: [{id: all, scenarios: [trial]}]}")
     commit(tmp_path)
     assert_passed(place.run("trial"))
-    assert place.command("history", "add", "out")[0] == 0
+    assert place.command("history", "import", "out")[0] == 0
     for file, opens in (("server.py", True), ("other.py", False)):
-        code, out, err = place.command("gate", "check", "--subject", f"digest={digest(tmp_path / file)}")
+        code, out, err = place.command("gate", "check", "--digest", file)
         assert (code == 0) == opens, out + err
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from meshkit_chaos.faults.upgrade import UPGRADE
 from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, Finding, VerdictName
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
@@ -72,6 +73,8 @@ def _find_dirty_reasons(record: Record) -> Iterator[tuple[str, tuple[int, ...]]]
     torn_down = complete_teardown_evidence(record)
     if torn_down and record.first(ev.StartFailed) is not None:
         return  # the system failed, not the rollback, and the verdict reports that
+    if torn_down and any(window.failed and window.fault == UPGRADE.kind for window in fault_windows(record)):
+        return  # only a persistent environment gets its first version back
     verified = record.last(ev.EnvironmentVerified)
     if verified is not None and not verified[1].clean:
         detail = format_list(verified[1].differences) or "its members differ from their original state"

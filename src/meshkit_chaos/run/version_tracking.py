@@ -67,14 +67,19 @@ class VersionTracker:
     def _is_unchanged(self, member: str) -> bool:
         return member in self._old and self._new[member].binary_digest == self._old[member].binary_digest
 
-    def begin(self, calls: Iterable[LeverCall]) -> None:
-        """Note the members that are about to change versions. Raises EnvironmentProblem if the versions are the same."""
+    def begin(self, calls: Iterable[LeverCall], states: Mapping[str, MemberState]) -> None:
+        """Note the members that are about to change versions. Raises EnvironmentProblem if that would prove nothing."""
         for call in self._selections(calls):
             if call.member not in self._old:
                 raise EnvironmentProblem(f"the old version of {call.member} is unknown, because it was down before the faults")
             if all(map(self._is_unchanged, self._targets)):
                 digest = self._old[call.member].binary_digest[:12]
                 raise EnvironmentProblem(f"both versions have the same digest ({digest})", hint=_SAME_DIGEST_HINT)
+            if states[call.member].binary_digest not in {
+                "",
+                (self._moved.get(call.member) or self._old[call.member]).binary_digest,
+            }:
+                raise EnvironmentProblem(f"the version of {call.member} has changed without an upgrade step")
             self._moved[call.member] = None
 
     def confirm(self, calls: Iterable[LeverCall], states: Mapping[str, MemberState]) -> dict[str, str]:

@@ -19,7 +19,7 @@ tests:
     world: {leader back after: 1s, two leaders: {from: 4s, for: 2s}}
     expect: {verdict: fail, objective: always-one-at-most}
   - name: the new version starts its fence tokens again
-    scenario: new-version
+    scenario: mixed-leader-crashed
     world: {leader back after: 1s, token repeats: true}
     expect: {verdict: fail, objective: consistent-lease}
   - name: a drained leader keeps its lease during the upgrade

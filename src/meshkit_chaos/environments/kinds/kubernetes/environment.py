@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import os
 import sys
-from collections.abc import Collection
+from collections.abc import AsyncIterator, Collection
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -357,8 +357,11 @@ class KubernetesEnvironment:
     async def start_without_waiting(self, member: str) -> None:
         self._starts.expect_start(member, self.scope.pods.last.get(member))
         await self._levers.pull(Start(member), max_duration=_DEFAULT_HOLD, restarts=True)
-        async with fail_after(
-            self.scope.ready_within, f"member {member} did not start", partial(self.scope.explain_not_ready, member)
+        async with (
+            self._explaining_failed_start(member),
+            fail_after(
+                self.scope.ready_within, f"member {member} did not start", partial(self.scope.explain_not_ready, member)
+            ),
         ):
             await self.scope.pods.until(
                 member, partial(self._starts.check_started, member, seen_running=self.scope.pods.seen_running)
@@ -366,10 +369,11 @@ class KubernetesEnvironment:
             await self.scope.pods.until(member, lambda pod: pod is not None and pod.running)
         await restore_resources(self.scope, member)
 
-    async def _wait_until_ready(self, member: str, within: Duration) -> None:
-        """Wait until a member is ready. Raises FailedStart only if its program ran, as opposed to a pod that is pending."""
+    @contextlib.asynccontextmanager
+    async def _explaining_failed_start(self, member: str) -> AsyncIterator[None]:
+        """Turn the block's error into FailedStart if the member's program ran, as opposed to a pod that is pending."""
         try:
-            await self._poll_until_ready(member, within)
+            yield
         except EnvironmentProblem as error:
             pod = self.scope.pods.last.get(member)
             if pod is None or not ((crashed := self.scope.incidents.restart_failed(pod)) or pod.running):
@@ -379,11 +383,12 @@ class KubernetesEnvironment:
                 raise
             raise (ExitedAtStartUp if crashed else FailedStart)(error.message, hint=output, member=member) from error
 
-    async def _poll_until_ready(self, member: str, within: Duration) -> None:
+    async def _wait_until_ready(self, member: str, within: Duration) -> None:
         """Wait until a member's pod is ready, and then until the environment's own readiness check passes."""
         ready, last = self._description.readiness_check_of(member), CheckResult(False)
-        async with fail_after(
-            within, f"member {member} was not ready", lambda: last.detail or self.scope.explain_not_ready(member)
+        async with (
+            self._explaining_failed_start(member),
+            fail_after(within, f"member {member} was not ready", lambda: last.detail or self.scope.explain_not_ready(member)),
         ):
             await self.scope.pods.until(member, lambda pod: pod is not None and pod.ready)
             while ready is not None and not last.ok:
