@@ -31,9 +31,9 @@ ports: [client]
 members: {count: 2, name: "node-${index}"}
 named_levers:
   drained:
-    do: [touch, "${member.dir}/drained"]
-    undo: [rm, -f, "${member.dir}/drained"]
-    check: {command: [test, -e, "${member.dir}/drained"]}
+    do: [touch, "${member.dir}/../drained"]
+    undo: [rm, -f, "${member.dir}/../drained"]
+    check: {command: [test, -e, "${member.dir}/../drained"]}
   switchover:
     do: [touch, "${member.dir}/switched"]
     check: {command: [test, -e, "${member.dir}/switched"]}
