@@ -52,5 +52,6 @@ def test_a_failed_start_fails_the_run_with_the_members_error(tmp_path, step, sec
     if "tail" in second_start and finding["verdict"] == "inconclusive":
         pytest.skip("a busy machine excuses a slow start")
     assert (code, finding["verdict"], run["environment"]) == (1, "fail", "clean")
+    assert "dirty" not in stderr
     for report in (" ".join(stdout.split()), (out / "junit.xml").read_text(), (out / "report.html").read_text()):
         assert "panic: bad wal 42" in report

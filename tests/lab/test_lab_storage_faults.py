@@ -193,3 +193,23 @@ def test_lint_and_doctor_state_the_requirements(sandbox):
     assert "disk: 16mb" in "".join(sandbox.command("lint", "chaos-scenarios.yaml")[1:])
     report = sandbox.command("doctor")[1]
     assert all(fault in report for fault in ("power-loss", "corrupt-file"))
+
+
+@NIGHTLY
+@pytest.mark.parametrize("words", [("power-loss",), ("corrupt-file", "--with", "path=**/*.wal")], ids=str)
+def test_new_writes_a_scenario_whose_tests_pass(sandbox, words):
+    """Both faults work in the simulation that ``new`` and ``test`` use."""
+    assert sandbox.command("init", ".", "--mesh", "etcd")[0] == 0
+    with (sandbox.folder / "etcd.yaml").open("a") as environment:
+        environment.write("disk: 256mb\n")
+    assert sandbox.command("new", "it", "--target", "role=leader", "--slo", "one-leader within 5s", "--fault", *words)[0] == 0
+    assert sandbox.command("test")[0] == 0
+
+
+@NIGHTLY
+def test_a_member_of_another_user_keeps_its_data_in_an_isolated_network(sandbox):
+    """The remounted disk has the same owner, and is visible from the member's namespace."""
+    environment = REDIS.replace("appendonly yes", "appendonly yes\n    protected-mode no") + "user: nobody\nnetwork: isolated\n"
+    write_redis(sandbox, "power-loss", environment)
+    verdict, findings = run(sandbox)
+    assert verdict == "pass", [one["sentence"] for one in findings.values()]

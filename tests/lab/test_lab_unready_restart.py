@@ -34,13 +34,14 @@ HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
         ("time.sleep(600)", "any", "1s", "inconclusive", KILL),
         ("time.sleep(600)", "all", "1s", "fail", {"fault": "restart"}),
         ("time.sleep(2); sys.exit(1)", "all", "1s", "fail", {"fault": "restart"}),
-        ("time.sleep(600)", "any", "1s", "inconclusive", {"fault": "restart"}),
+        ("time.sleep(600)", "any", "1s", "fail", {"fault": "restart"}),
         ("time.sleep(600)", "all", "1s", "fail", {"parallel": [[KILL | {"target": {"names": [name]}}] for name in "ab"]}),
         ("time.sleep(9)", "all", "3s", "fail", KILL),
         ("time.sleep(9)", "all", "3s", "fail", {"fault": "stop", "hold": "1s"}),
         ("time.sleep(9)", "all", "3s", "fail", {"fault": "restart"}),
         ("time.sleep(9)", "all", "3s", "fail", {"fault": "descriptors", "hold": "2s"}),
         ("time.sleep(9)", "all", "15s", "pass", KILL),
+        pytest.param("time.sleep(9)", "all", "15s", "inconclusive", {"fault": "restart"}, marks=pytest.mark.nightly),
         ("os.remove('started'); time.sleep(5); sys.exit(1)", "all", "3s", "fail", KILL),
     ],
     ids=[
@@ -57,6 +58,7 @@ HTTP = {"http": {"url": "http://${member.host}:${member.port.http}/"}}
         "slow-restart",
         "slow-after-crash",
         "slow-within-limit",
+        "ready-in-rollback",
         "crashes-once",
     ],
 )

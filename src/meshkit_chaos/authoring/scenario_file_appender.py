@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -68,7 +69,9 @@ def append_scenario(sketch: ScenarioSketch, file: Path, text: str, description: 
         raise UsageError(f"{file}: {error}", hint=hint) from None
     loaded = load_scenarios(text.encode(), path=str(file), environment=description, find_rejections=find_static_rejections)
     if loaded.value is None:
-        raise build_document_error(loaded.errors, {str(file): text.encode()})
+        hint = "add the scenario with --target count=1, then raise its `target` and `blast_radius` in the file"
+        errors = tuple(replace(one, hint=hint) if "blast_radius" in one.hint else one for one in loaded.errors)
+        raise build_document_error(errors, {str(file): text.encode()})
     assert loaded.value.scenarios[-1].id == sketch.id
     return text, loaded.value.scenarios[-1]
 

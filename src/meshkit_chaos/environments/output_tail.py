@@ -19,7 +19,7 @@ def output_tail(output: bytes) -> str:
     crash message is quoted however long its stack trace is.
     """
     lines = [line.strip() for line in output[-_SEARCHED_BYTES:].decode(errors="replace").splitlines() if line.strip()]
-    if crashes := [number for number, line in enumerate(lines) if _CRASH.search(line)]:
-        cause, *rest = lines[crashes[-1] :]
-        lines = [cause, *rest] if len(rest) < _LINES else [cause, "…", rest[-1]]
+    cause = next((line for line in reversed(lines) if _CRASH.search(line)), "")
+    if cause and cause not in lines[-_LINES:]:
+        lines = [cause, "…", lines[-1]]
     return f"last output: {' / '.join(line[:_LINE_LENGTH] for line in lines[-_LINES:])}" if lines else "it printed nothing"

@@ -53,6 +53,8 @@ def _find_other_cause(record: Record, event: ev.StartFailed, *, since: int, unti
         return "the machine was overloaded"
     if event.exited:
         return ""
+    if any(done.node == event.node for _, done in record.of(ev.RevertDone)):
+        return "it became ready later, during the rollback"
     if any(stall.since <= until and entry.t >= since for entry, stall in record.of(ev.RunnerStalled)):
         return "the runner was stalled"
     return next((one.reason for one in find_gateway_outages(record) if one.start <= until and one.end >= since), "")

@@ -12,9 +12,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import Final
 
+from meshkit_chaos.faults import lever_name
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Repetition, Verdict, VerdictName
-from meshkit_chaos.report.event_descriptions import describe_event, describe_targets
+from meshkit_chaos.report.event_descriptions import EventDescription, describe_event, describe_targets
 from meshkit_chaos.report.scenario_row_key_facts import (
     explain_scenario_verdict,
     find_key_measurement,
@@ -60,15 +61,27 @@ class ProgressFormatter:
     def __init__(self) -> None:
         self._started_at: int | None = None
         self._roles: Mapping[str, str] = {}
-        self._quiet = False
+        self._quiet = self._deployed = self._start_failed = False
+        self._damaging: set[str] = set()
 
     def line(self, entry: ev.Entry) -> str | None:
         """Return the progress line for a journal entry, without a newline, or None if the entry is too minor to show."""
         if self._started_at is None:
             self._started_at = entry.t
-        if isinstance(entry.event, ev.RunStarted):
-            self._roles, self._quiet = describe_targets(entry.event.plan), entry.event.plan.quiet
         description = describe_event(entry.event, roles_by_node=self._roles, quiet=self._quiet)
+        match entry.event:
+            case ev.RunStarted(plan=plan, deployed=deployed):
+                self._roles, self._quiet, self._deployed = describe_targets(plan), plan.quiet, deployed
+            case ev.FaultIntended(node=node, calls=calls) if "damage-file" in map(lever_name, calls):
+                self._damaging.add(node)
+            case ev.EffectObserved(node=node, bit=True) if node in self._damaging:  # only this event names the file
+                description = EventDescription(description.word, description.text)
+            case ev.StartFailed():
+                self._start_failed = True
+            case ev.EnvironmentVerified(clean=False) if self._deployed and self._start_failed:  # the teardown makes it clean
+                description = EventDescription("verify", description.text, "alarm")
+            case _:
+                pass
         if description.weight not in ("main", "alarm"):
             return None
         sign = "!" if description.weight == "alarm" else " "
