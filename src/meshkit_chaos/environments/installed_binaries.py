@@ -49,12 +49,17 @@ async def install_in_thread(state: EnvironmentState) -> dict[str, BinaryFacts]:
         await asyncio.wait([copying])  # after a cancellation, the teardown must not race with the copying
 
 
-def require_unchanged_binaries(spec: MemberSpec, binaries: Mapping[str, BinaryFacts], *, besides: str = "") -> None:
-    """Raise EnvironmentProblem unless the copies that a member uses are still as they were verified."""
+async def require_unchanged_binaries(spec: MemberSpec, binaries: Mapping[str, BinaryFacts], *, executed: str = "") -> None:
+    """Raise EnvironmentProblem unless the copies that a member uses are still as they were verified.
+
+    ``executed`` names a file that the caller checks itself, through the descriptor that it executes.
+    """
     for name, copy in copies_of(spec).items():
         if name not in binaries:
             raise EnvironmentProblem(f"member {spec.name} was not started, because its binary {name} was never verified")
-        if name != besides:
+        if binaries[name].is_directory:  # on the event loop, many files would leave a gap in the samples
+            await asyncio.to_thread(require_unchanged_copy, copy, binaries[name], name=name)
+        elif name != executed:
             require_unchanged_copy(copy, binaries[name], name=name)
 
 

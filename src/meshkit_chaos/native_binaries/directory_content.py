@@ -18,7 +18,7 @@ from typing import Final, Literal
 
 from meshkit_chaos.git import git_output
 
-MAX_ENTRIES: Final = 200_000
+MAX_ENTRIES: Final = 50_000
 MAX_BYTES: Final = 4 * 1024**3
 _SKIPPED_NAMES: Final = (".git", "__pycache__", ".mypy_cache", ".pytest_cache", ".ruff_cache")
 _OUTPUT_NAMES: Final = tuple(

@@ -34,6 +34,7 @@ from meshkit_chaos.text_formatting import format_list
 
 COPIES_DIR: Final = ".binaries"
 """A subdirectory of the environment's data directory. No member's name can start with a dot."""
+_MANY_FILES: Final = 2000
 _CHUNK: Final = 1 << 20
 
 
@@ -94,6 +95,8 @@ def _copy_directory(built: Path, copy: Path, name: str, *, is_source: bool) -> N
             names = format_list(repr(str(path.relative_to(built))) for path in ignored)
             logger.info(f"binary {name} has no `build` command, so it excludes what git ignores: {names}")
         entries = list_content(built, without=ignored)
+        if len(entries) > _MANY_FILES:
+            logger.info(f"binary {name}: copying {len(entries):,} files")
         copy.parent.mkdir(mode=0o700, exist_ok=True)
         copy_content(entries, copy)
         stamps = {entry.name: _stamp(f"{copy}/{entry.name}") for entry in entries if entry.kind != "directory"}

@@ -46,6 +46,8 @@ from meshkit_chaos.run_journal.append_only_file_io import Journal
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.slo import Duration
 
+_BUILD_REMOVAL_NS: Final = 90 * 10**9
+"""Extra time for the teardown to delete the copy of a build with many files."""
 _SIGNAL_GRACE_S: Final = 0.01
 _WRITE_AHEAD_EVENTS: Final = (ev.FaultIntended, ev.DeployIntended)
 
@@ -521,6 +523,7 @@ class Engine:
         """Stop sampling, collect the members' logs, and tear down the environment."""
         await self._stop_measuring()
         deadline = self._clock.monotonic_ns() + kind_of(self._plan.environment).teardown_within.ns
+        deadline += _BUILD_REMOVAL_NS if self._plan.environment.binaries else 0
         self.emit(ev.TeardownIntended(marker=self._environment.marker, deadline=deadline), sync=True)
         for logged in await self._try_collect_logs():
             self._append(logged)

@@ -203,5 +203,5 @@ class ProjectDeployment:
             self._containers.engine, self._containers.project, anonymous=anonymous, quiet_s=quiet_s
         )
         for version in ("", *VERSIONS):
-            shutil.rmtree(binaries_directory(self._folder, version), ignore_errors=True)
+            await asyncio.to_thread(shutil.rmtree, binaries_directory(self._folder, version), ignore_errors=True)
         return leftovers

@@ -323,7 +323,9 @@ class ComposeEnvironment:
             raise EnvironmentProblem(f"{spec.name} was stopped from outside the run, so only `recover` starts it")
         if version := self.member_versions.selected_for(spec.name):
             await self._switch_version(spec.name, version)
-        require_unchanged_binaries(self._deployment.versions.spec_of(spec.name) or spec, self._state_of(spec.name).binaries)
+        await require_unchanged_binaries(
+            self._deployment.versions.spec_of(spec.name) or spec, self._state_of(spec.name).binaries
+        )
         await self._starter.start(spec.name, create=create if joining else None)
 
     async def _switch_version(self, name: str, version: Version) -> None:

@@ -23,7 +23,7 @@ from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.process_table import ListedProcess, LocalProcessTable
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
-from meshkit_chaos.environments.installed_binaries import install_in_thread
+from meshkit_chaos.environments.installed_binaries import install_in_thread, require_unchanged_binaries
 from meshkit_chaos.environments.installed_versions import InstalledVersions
 from meshkit_chaos.environments.kinds.process.certificates import issue_certificates, with_certificates
 from meshkit_chaos.environments.kinds.process.check_and_command_runner import MemberChecker
@@ -503,6 +503,8 @@ class ProcessEnvironment:
     async def teardown(self) -> tuple[str, ...]:
         await self._conditions.lift_throttles(self._specs.values())
         leftovers = (*self._processes.terminate_all(), *self._conditions.end(self._specs))
+        if self._description.binaries:  # deleting a build of many files would block the heartbeat
+            return (*leftovers, *await asyncio.to_thread(remove_data_folder, Path(self.data_folder), self.marker))
         return (*leftovers, *remove_data_folder(Path(self.data_folder), self.marker))
 
     async def close(self) -> None:
@@ -517,6 +519,7 @@ class ProcessEnvironment:
         if self.member_versions.selected_for(spec.name):
             spec = switch_to_selected_version(spec, self.member_versions, self.secrets)
             self._specs[spec.name] = self._long_running[spec.name] = spec
+        await require_unchanged_binaries(spec, self._state_of(spec.name).binaries, executed=spec.binary)
         spec = self._conditions.prepare_spec(spec)
         async with self._checker.location_of(spec.name).launch_prefix() as prefix:
             child = spawn(

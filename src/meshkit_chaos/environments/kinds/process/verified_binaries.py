@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments import process_lookup_by_marker
-from meshkit_chaos.environments.installed_binaries import build_digest, require_unchanged_binaries
+from meshkit_chaos.environments.installed_binaries import build_digest
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.native_binaries.verified_copy import open_verified_copy
@@ -37,10 +37,8 @@ def open_program(spec: MemberSpec, binaries: Mapping[str, BinaryFacts]) -> Itera
     """
     facts = binaries.get(spec.binary)
     if facts is None or facts.is_directory:  # a program in a directory finds the other files by its own path
-        require_unchanged_binaries(spec, binaries)
         yield _USE_ARGV0
         return
-    require_unchanged_binaries(spec, binaries, besides=spec.binary)
     descriptor = open_verified_copy(Path(spec.argv[0]), facts, name=spec.binary)
     try:
         yield ExecutedProgram(f"/proc/self/fd/{descriptor}", (descriptor,))
