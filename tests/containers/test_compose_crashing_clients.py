@@ -102,3 +102,13 @@ def test_recover_finds_a_crash_loop_that_no_runner_saw(
         wait_for(lambda: engine.inspect("staging-b-1")["RestartCount"], within=60, what="the member crashes")
         found, *output = corner.command("recover", "mesh", within=200)
         assert (found, "b keeps crashing" in " ".join("".join(output).split())) == (code, bool(code)), output
+
+
+@pytest.mark.nightly
+def test_a_container_that_cannot_start_again_fails_with_its_error(corner: Sandbox) -> None:
+    """The run's own project is removed, so the result is a failure and not a dirty environment."""
+    with running_project(corner.folder, mesh_of("[a]", MESH), f"services: {{a: {shell_service('mkdir /lock || exit 1')}}}"):
+        write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", "{recover: answers, within: 5s}")
+        run = corner.run("trial")
+        assert run.ended(within=180) == 1, run.said()
+        assert "File exists" in " ".join(run.printed().split())
