@@ -85,7 +85,7 @@ class Variant:
 def variants() -> Iterator[Variant]:
     """Yield each kind of fault, and its variant that targets a single process."""
     for kind, fault in CATALOGUE.items():
-        if fault.drains:  # only Kubernetes has nodes
+        if fault.drains or kind == "upgrade":  # these environments have neither nodes nor a second version
             continue
         yield Variant(kind, PARAMETERS.get(kind, yaml.safe_load(fault.example)[0].get("with", {})))
         if fault.instead:

@@ -84,20 +84,22 @@ def containers_of(engine) -> list[tuple]:
 
 
 @nightly
-@pytest.mark.parametrize("killed", [False, True])
+@pytest.mark.parametrize("killed", ["", "killed", "killed, then compose up"])
 def test_a_running_project_gets_its_original_containers_back(corner, engine, tmp_path, digests, killed):
     """If the runner and its watchdog are killed, `recover` does that."""
-    with running_project(tmp_path, mesh_of(TWO, STAGING) + "upgrade: {to: {image: 'local/versioned:2'}}", COMPOSE):
+    with running_project(tmp_path, mesh_of(TWO, STAGING) + "upgrade: {to: {image: 'local/versioned:2'}}", COMPOSE) as compose:
         write_scenario(tmp_path, f"{ALL}, {{wait: 3s}}", RECOVERS)
         before, run = containers_of(engine), corner.run("trial", "--allow-upgrade")
         run.reached(ev.RevertDone, number=2)
         upgraded = engine.inspect("staging-node-1")
         assert (upgraded["Image"][7:], len(upgraded["NetworkSettings"]["Networks"])) == (digests["2"], 2)
         if killed:
-            for pid in (run.watchdog, run.hang(), run.process.pid)[::-1]:
+            for pid in (run.watchdog, run.hang(), run.process.pid):
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             run.ended()
+            if "compose" in killed:
+                run_checked(*compose, "up", "--detach")
             run = corner.start("recover", "mesh", "--wait=1m")
         assert run.ended(within=180) == 0, run.said() + run.printed()
         assert containers_of(engine) == before

@@ -16,6 +16,7 @@ import click
 import pytest
 from documentation import DOCS, ROOT, Page, list_doc_pages, load_docs_generator
 
+from meshkit_chaos.authoring.scenario_pack_lookup import find_pack
 from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import CATALOGUE
@@ -186,7 +187,10 @@ def test_complete_yaml_examples_lint_clean() -> None:
             continue
         load = load_project if block.file == "chaos-project.yaml" else choose_loader(block.text)
         if load is load_environment:
-            load = partial(load, read_base={f"docs/{one.file}": one.text.encode() for page, one in saved if page == name}.get)
+            packs = re.findall(r"\$ meshkit-chaos init --mesh ([\w-]+)", PAGES[name].text)
+            bases = {file: text for pack in packs for file, text in find_pack(pack).read_files().items()}
+            bases |= {one.file: one.text for page, one in saved if page == name}
+            load = partial(load, read_base={f"docs/{file}": text.encode() for file, text in bases.items()}.get)
         assert load(block.text.encode(), path=f"{name}:{block.line}").problems == ()
 
 

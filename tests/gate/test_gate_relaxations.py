@@ -161,7 +161,7 @@ COMPARED_WHOLE = {
     "LeaderLease", "LeverCommand", "MemberDescription", "MembersPrerequisite", "MembershipCall", "MembershipDescription",
     "MembershipList", "NamedLeverDescription", "NetworkSettings", "ObserveSettings", "Probe", "Ramp", "ReadinessCheck",
     "ReadyCheck", "Repeats", "RequestTemplate", "SecretRef", "SecretSource", "ServerAccess", "SimulatedMesh", "StateCheck",
-    "TcpCheck", "TlsFiles", "ValueSource", "WorkloadCheck",
+    "TcpCheck", "TlsFiles", "UpgradeSettings", "ValueSource", "VersionSettings", "WorkloadCheck",
 }  # fmt: skip
 """Types in which either every change or no change counts, so that a new key needs no strictness rule."""
 

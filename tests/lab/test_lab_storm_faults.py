@@ -58,7 +58,7 @@ def build_fault_scenarios() -> str:
     examples = {
         f"under-{kind}": re.sub(r"hold: [0-9]+s", "hold: 1500ms", fault.example)
         for kind, fault in CATALOGUE.items()
-        if not fault.drains
+        if not fault.drains and kind != "upgrade"  # test_lab_upgrades.py has the second version
     }
     return "".join(
         f"  - id: {name}\n    title: Struck while it is {name.replace('-', ' ')}\n    timeout: 60s\n"

@@ -192,6 +192,7 @@ def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(pla
     assert sorted(len(starts(tmp_path, member)) for member in "ab") == [2, 6]
     assert len(place.members()) == 2
     assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
+    assert sorted(len(starts(tmp_path, member)) for member in "ab") == [2, 6]
     again = place.run("trial", "--env=web", "--allow-upgrade", out="again")
     assert (again.ended(), again.verdict().verdict) == (2, "invalid")
 

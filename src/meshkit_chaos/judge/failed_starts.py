@@ -53,7 +53,8 @@ def _find_other_cause(record: Record, event: ev.StartFailed, *, since: int, unti
         return "the machine was overloaded"
     if event.exited:
         return ""
-    if any(done.node == event.node for _, done in record.of(ev.RevertDone)):
+    retried = any(one.node == event.node and one.calls for _, one in record.of(ev.RevertIntended))
+    if retried and any(done.node == event.node for _, done in record.of(ev.RevertDone)):
         return "it became ready later, during the rollback"
     if any(stall.since <= until and entry.t >= since for entry, stall in record.of(ev.RunnerStalled)):
         return "the runner was stalled"

@@ -30,6 +30,7 @@ from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_ca
 from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.faults.node_drains import has_moved
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
+from meshkit_chaos.faults.upgrade import UPGRADE
 from meshkit_chaos.plan import (
     AdjustNode,
     InjectNode,
@@ -103,6 +104,8 @@ class FaultExecutor:
         self.moved_members: set[str] = set()
         """The evicted members that are ready on another node, and that no fault can have taken down since."""
         self.versions = VersionTracker(plan, environment, emit)
+        self.restores_versions = False
+        """Whether upgraded members get their first version back after the reverts."""
         self.stalls = StallDetector(clock)
         self._active = ActiveInjections(environment)
         self.failed_starts = FailedStarts(environment)
@@ -549,6 +552,9 @@ class FaultExecutor:
         members = injection.intent.members
         self._active.proofs.pop(node, None)
         calls = self._active.take_revert_calls(injection.proof.fault, members, injection.intent.undo)
+        if self.restores_versions and injection.proof.fault is UPGRADE and node in self._unconfirmed:
+            calls = ()  # retrying a broken version would only delay the return to the first one
+            self._unconfirmed.discard(node)
         exited = [name for name in injection.intent.may_exit if name in states and not states[name].up]
         calls += tuple(Start(name) for name in exited if Start(name) not in calls and not self._active.is_stopped(name))
         problem, tries, time_left = "", 0, self._plan.scenario.rollback.within.ns
@@ -582,7 +588,7 @@ class FaultExecutor:
                 ev.RevertFailed(node=node, reason=problem, running=first_start.since if first_start else None), sync=True
             )
             return
-        if was_down or any(isinstance(call, Start) for call in injection.intent.calls):
+        if calls and (was_down or any(isinstance(call, Start) for call in injection.intent.calls)):
             self.failed_starts.watch(node, members, now=self._clock.monotonic_ns())
         for name in sorted(crashed - self.may_exit):
             self._emit(ev.MemberDied(member=name, detail="it exited after its start, so the revert was retried"))

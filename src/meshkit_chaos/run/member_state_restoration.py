@@ -82,7 +82,7 @@ class MemberRestorer:
         earlier = verified[1].differences if verified is not None and owner_changes is not None else ()
         self._version_problems = tuple(one for one in earlier if one.startswith(NOT_RESTORED))
 
-    async def restore(self) -> tuple[str, ...]:
+    async def restore(self, *, keep_versions: bool = False) -> tuple[str, ...]:
         """Revert the run's faults, newest first, wait for late effects, and verify the members.
 
         Return the remaining problems, including errors of the undo actions. The result is empty if everything is restored.
@@ -92,8 +92,9 @@ class MemberRestorer:
         if isinstance(self._environment, RemembersDoubt):
             self._environment.doubt({member for window in unconfirmed for member in window.members})
         changed_members = await self._find_changed_members()
+        upgrades = [window for window in self._windows if window.fault == UPGRADE.kind]
         for window in self._windows:
-            if (
+            if window not in upgrades and (
                 window.outstanding
                 or window in unconfirmed
                 or changed_members is None
@@ -105,9 +106,11 @@ class MemberRestorer:
             starts = any(isinstance(call, Start) for call in window.undo) and isinstance(
                 self._environment, StartsWithoutWaiting
             )
-            if (window.node in self._problems and self._overlaps_older(window)) or (starts and window.outstanding):
+            if (window.node in self._problems and self._overlaps_older(window)) or (
+                starts and window.outstanding and window not in upgrades
+            ):
                 await self._revert(window.node, window.members, window.undo)
-        await self._restore_versions()
+        await self._revert_upgrades(upgrades, keep_versions=keep_versions)
         await self._start_untargeted_members()
         await restore_sidecars(self._environment, self._before)
         await self._restart_unready_members()
@@ -117,10 +120,15 @@ class MemberRestorer:
         differences = await self.verify()
         return (*differences, *self._problems.values()) if differences else ()
 
-    async def _restore_versions(self) -> None:
+    async def _revert_upgrades(self, upgrades: Collection[FaultWindow], *, keep_versions: bool) -> None:
         """Undo an upgrade. Each failed attempt takes a member down, so only ``recover`` makes a second one."""
-        if not self._version_problems and any(window.fault == UPGRADE.kind for window in self._windows):
-            self._version_problems = await restore_first_version(self._environment, self._description)
+        if upgrades and keep_versions:  # even if no digest differs, the acceptance must end the upgrade
+            self._version_problems = ("the upgrade was not undone",)
+        elif upgrades and not self._version_problems:
+            interrupted = [member for window in upgrades if window.outstanding for member in window.members]
+            self._version_problems = await restore_first_version(self._environment, self._description, interrupted=interrupted)
+        for window in upgrades:
+            await self._revert(window.node, window.members, window.undo)
 
     async def is_left_to_owner(self) -> bool:
         """Return whether an action was skipped because of a change after the run, and no other fault is active."""

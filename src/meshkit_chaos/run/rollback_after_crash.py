@@ -10,6 +10,7 @@ import contextlib
 import os
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from meshkit_chaos.clock import Clock, boot_id
@@ -103,6 +104,7 @@ class RecoveryOptions:
     ``known``: an earlier copy of the journal, in case the file is gone. ``has_lease``: the caller already holds the
     environment's lease (lock). ``records``: whether to write to the journal, which stays unchanged after its final entry.
     ``owner_changes``: changes after the run, which are kept. ``verify_only``: revert nothing.
+    ``keep_versions``: revert the other faults, but not an upgrade.
     """
 
     writer: ev.Writer
@@ -112,6 +114,7 @@ class RecoveryOptions:
     records: bool = True
     owner_changes: OwnerChanges | None = None
     verify_only: bool = False
+    keep_versions: bool = False
 
 
 async def undo_run(run_folder: Path, clock: Clock, options: RecoveryOptions) -> RecoveryResult:
@@ -350,7 +353,12 @@ class _Recovery:
                 owner_changes=options.owner_changes,
             )
             redeployed = options.owner_changes is not None and await options.owner_changes.was_redeployed(environment)
-            left = (*still_active, *await (restorer.verify() if redeployed or options.verify_only else restorer.restore()))
+            action = (
+                restorer.verify
+                if redeployed or options.verify_only
+                else partial(restorer.restore, keep_versions=options.keep_versions)
+            )
+            left = (*still_active, *await action())
             left_to_owner = redeployed or await restorer.is_left_to_owner()
             self._record_leaks(environment)
         finally:

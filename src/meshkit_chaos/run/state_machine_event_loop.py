@@ -90,6 +90,7 @@ class Engine:
         self._cleanup_tasks: set[asyncio.Task[None]] = set()
         self._timers: list[asyncio.TimerHandle] = []
         self._executor = FaultExecutor(plan, environment, clock, emit=self.emit, notify=self._notify)
+        self._executor.restores_versions = not deploys
         sink = SampleSink(
             record=self._append,
             keep=journal.write_block,
@@ -382,6 +383,10 @@ class Engine:
         await self._executor.versions.update_record()
         await self._executor.undo_late_effects(self._executor.versions.expected_states(self._before))
         await self._start_exited_members()
+        restores = self._executor.restores_versions and self._executor.versions.has_moved_members
+        if restores and self._state.abort:  # the new version may be broken, so nothing waits for it
+            await self._conclude_verification(await self._restore_first_version(()), unstable=(), measured=False)
+            return
         futile = self._state.deploys and self._state.left and self._executor.failed_starts.down  # the revert has waited already
         until = self._clock.monotonic_ns() + (0 if futile else self._plan.scenario.rollback.within.ns)
         if not self._state.abort and self._collector.started:
@@ -403,12 +408,16 @@ class Engine:
             after, differences = await self._compare_with_fingerprint()
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
-        if not self._state.deploys and self._executor.versions.has_moved_members:
+        if restores:
             differences = await self._restore_first_version(differences)
+        await self._conclude_verification(differences, unstable=unstable, measured=not restores)
+
+    async def _conclude_verification(self, differences: tuple[str, ...], *, unstable: tuple[str, ...], measured: bool) -> None:
+        """Record the result. ``measured`` is false if the members were restarted after the last samples."""
         if not (self._state.deploys or differences) and (self._executor.targeted_members or not self._state.abort):
             differences = unstable or await describe_crash_loops(self._environment, self._deaths.dead if self._deaths else ())
         if not self._state.deploys and not differences:
-            await self._note_lasting_effects()
+            await self._note_lasting_effects(measured=measured)
         self._verified_clean = not differences
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
 
@@ -417,7 +426,8 @@ class Engine:
         if differences and not self._state.abort:  # the restarts would hide them
             self.emit(ev.ProblemNoted(where="upgrade", message="; ".join(differences), rules_out_pass=True))
         await self._stop_measuring()
-        if problems := await restore_first_version(self._environment, self._plan.environment):
+        interrupted = self._executor.versions.interrupted
+        if problems := await restore_first_version(self._environment, self._plan.environment, interrupted=interrupted):
             return (*problems, *(await compare_with_fingerprint(self._environment, self._before))[1])
         self._executor.versions.note_restored()
         until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
@@ -464,13 +474,13 @@ class Engine:
         if differences:
             self._append(ev.EnvironmentVerified(clean=False, differences=differences), sync=True)
 
-    async def _note_lasting_effects(self) -> None:
+    async def _note_lasting_effects(self, *, measured: bool) -> None:
         """Report how a persistent system still differs from before, although its faults are rolled back."""
         for role, message in (await describe_moved_roles(self._environment, self._executor.first_holders)).items():
             self.emit(ev.ProblemNoted(where=f"role {role}", message=message))
         scenario = self._plan.scenario
         for name in dict.fromkeys((*scenario.steady_state.indicators, *scenario.rollback.verify)):
-            if self._collector.started and self._collector.live_indicators.last(name).state == "bad":
+            if measured and self._collector.started and self._collector.live_indicators.last(name).state == "bad":
                 message = "it was still bad in its last sample after the rollback; if it stays bad, your system needs a repair"
                 self.emit(ev.ProblemNoted(where=f"indicator {name}", message=message))
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Collection
 from typing import Final
 
 from meshkit_chaos.environments.protocol import ChangesVersions, Environment
@@ -20,24 +21,30 @@ _MIN_UPTIME_S: Final = 2
 _ADVICE: Final = "to keep the new version, use `meshkit-chaos recover --accept`"
 
 
-async def restore_first_version(environment: Environment, description: EnvironmentDescription) -> tuple[str, ...]:
+async def restore_first_version(
+    environment: Environment, description: EnvironmentDescription, *, interrupted: Collection[str] = ()
+) -> tuple[str, ...]:
     """Roll back one member at a time, and return the reason if that fails.
 
     The old version may reject data that the new one wrote. The first member that fails therefore gets the new version again,
-    and the others are left running.
+    and the others are left running. The ``interrupted`` members may have been stopped, but not started with the new version.
     """
     if not isinstance(environment, ChangesVersions):
         return ()
     try:
         upgraded = await environment.member_versions.find_upgraded_members()
-        unready = await _find_unready(environment, description, upgraded) if upgraded else set()
-        for member in sorted(upgraded, key=lambda name: name not in unready):  # otherwise two members would be down
+        unready = await _find_unready(environment, description, {*upgraded, *interrupted})
+        for member in (
+            *sorted(unready),
+            *(name for name in upgraded if name not in unready),
+        ):  # otherwise two members would be down
             logger.info(f"restoring the first version of {member}")
             try:
                 await _move(environment, description, member, "old")
             except EnvironmentProblem as error:
                 with contextlib.suppress(EnvironmentProblem):  # the verification reports a member that is down
-                    await _move(environment, description, member, "new")
+                    if member in upgraded:
+                        await _move(environment, description, member, "new")
                 return (f"{NOT_RESTORED} ({_ADVICE}): {error.with_hint}",)
         await environment.member_versions.finish()
     except EnvironmentProblem as error:
@@ -45,9 +52,10 @@ async def restore_first_version(environment: Environment, description: Environme
     return ()
 
 
-async def _find_unready(environment: Environment, description: EnvironmentDescription, members: tuple[str, ...]) -> set[str]:
-    down = {name for name, state in (await environment.observe()).items() if not state.up}
-    return down.union(await describe_not_ready(environment, description.readiness_check_of, set(members) - down))
+async def _find_unready(environment: Environment, description: EnvironmentDescription, members: set[str]) -> set[str]:
+    states = await environment.observe() if members else {}
+    down = {name for name in members if not states[name].up}
+    return down.union(await describe_not_ready(environment, description.readiness_check_of, members - down))
 
 
 async def _move(environment: Environment, description: EnvironmentDescription, member: str, version: Version) -> None:

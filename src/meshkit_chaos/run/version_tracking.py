@@ -40,6 +40,11 @@ class VersionTracker:
     def has_moved_members(self) -> bool:
         return bool(self._moved)
 
+    @property
+    def interrupted(self) -> list[str]:
+        """The members whose change of version has begun, but was not confirmed."""
+        return [member for member, state in self._moved.items() if state is None]
+
     async def identify(self) -> None:
         """Record both versions before any upgrade, so that even a new version that cannot start gets the result."""
         if self._source is not None:

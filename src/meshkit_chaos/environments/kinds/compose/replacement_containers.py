@@ -1,10 +1,12 @@
 """Upgrades the members of a project that is managed elsewhere, by giving each a copy of its container with the new image.
 
-The original stays, stopped and renamed, so that a rollback restores it exactly. The copy's labels are the undo record.
+The original stays, stopped and renamed, so that a rollback restores it exactly. The undo records are the copy's
+labels and the original's name, because ``compose up`` may remove either container.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -19,7 +21,7 @@ from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 _ORIGINAL_ID: Final = "meshkit-chaos.replaces"
-_ORIGINAL_NAME: Final = "meshkit-chaos.replaces-name"
+_PARKED_NAME: Final = re.compile(r"(?P<name>.+)-before-upgrade\.(?P<policy>[a-z-]+)\.(?P<retries>\d+)")
 _IMAGE_DEFAULTS: Final = ("Entrypoint", "Healthcheck", "StopSignal", "User", "WorkingDir")
 _ENDPOINT_SETTINGS: Final = ("Aliases", "DriverOpts", "IPAMConfig", "Links")
 
@@ -51,12 +53,12 @@ class ReplacementContainers:
         original = await self._original_of(current)
         if version == "new":
             copy = current if original is not None else await self._create_copy(member, current)
-            await self._hand_over(original or current, copy, copy)
+            await self._rename(copy, await self._park(original or current))
         elif original is not None:
             # The copy must be repeatable if the original cannot start, even in a process that never prepared an upgrade.
             self._new_images[member] = (current.facts["Config"]["Image"], current.facts["Image"])
-            await self._hand_over(current, original, current)
             await self._engine.remove_container(current.id)
+            await self._unpark(original)
         self._containers.forget_listing()
         await self._containers.all()
         del self._selected[member]
@@ -65,8 +67,10 @@ class ReplacementContainers:
         image, image_id = self._new_images[member]
         defaults = (await self._engine.get(f"/images/{original.facts['Image']}/json") or {}).get("Config") or {}
         config = without_image_defaults(original, defaults) | {"Image": image, "HostConfig": _with_same_volumes(original)}
-        config["Labels"] |= {_ORIGINAL_ID: original.id, _ORIGINAL_NAME: original.name, "com.docker.compose.image": image_id}
+        config["Labels"] |= {_ORIGINAL_ID: original.id, "com.docker.compose.image": image_id}
         endpoints = {name: {key: one.get(key) for key in _ENDPOINT_SETTINGS} for name, one in original.networks.items()}
+        for endpoint in endpoints.values():  # Docker adds each container's own id
+            endpoint["Aliases"] = [alias for alias in endpoint["Aliases"] or () if alias != original.id[:12]]
         mode = original.facts["HostConfig"]["NetworkMode"]
         if first := next((name for name, one in original.networks.items() if mode in {name, one["NetworkID"]}), ""):
             config["NetworkingConfig"] = {"EndpointsConfig": {first: endpoints.pop(first)}}  # older Engines accept only one
@@ -77,14 +81,25 @@ class ReplacementContainers:
             await self._engine.request("POST", f"/networks/{network}/connect", body=body)
         return copy
 
-    async def _hand_over(self, outgoing: Container, incoming: Container, copy: Container) -> None:
-        """Move the member's name. A parked original gets no restart policy, or Docker could run both on the same data."""
-        name, is_upgrade = copy.labels[_ORIGINAL_NAME], incoming is copy
-        policy = {"Name": "no"} if is_upgrade else copy.facts["HostConfig"]["RestartPolicy"]
-        await self._engine.request("POST", f"/containers/{copy.labels[_ORIGINAL_ID]}/update", body={"RestartPolicy": policy})
-        for container, wanted in ((outgoing, f"{name}-{'before-upgrade' if is_upgrade else 'upgraded'}"), (incoming, name)):
-            if container.name != wanted:
-                await self._engine.request("POST", f"{container.path}/rename", name=wanted)
+    async def _park(self, original: Container) -> str:
+        """Free a container's name and return it. Its restart policy is removed, or Docker could run both on the same data."""
+        parked, policy = _PARKED_NAME.fullmatch(original.name), original.facts["HostConfig"]["RestartPolicy"]
+        if parked is None:
+            await self._rename(
+                original, f"{original.name}-before-upgrade.{policy['Name'] or 'no'}.{policy['MaximumRetryCount']}"
+            )
+        await self._engine.request("POST", f"{original.path}/update", body={"RestartPolicy": {"Name": "no"}})
+        return parked["name"] if parked else original.name
+
+    async def _unpark(self, container: Container) -> None:
+        if parked := _PARKED_NAME.fullmatch(container.name):
+            policy = {"Name": parked["policy"], "MaximumRetryCount": int(parked["retries"])}
+            await self._engine.request("POST", f"{container.path}/update", body={"RestartPolicy": policy})
+            await self._rename(container, parked["name"])
+
+    async def _rename(self, container: Container, name: str) -> None:
+        if container.name != name:
+            await self._engine.request("POST", f"{container.path}/rename", name=name)
 
     async def _original_of(self, container: Container) -> Container | None:
         original = container.labels.get(_ORIGINAL_ID)
@@ -98,11 +113,14 @@ class ReplacementContainers:
         return tuple([name for name, one in (await self._containers.listed()).items() if await self._original_of(one)])
 
     async def finish(self) -> None:
-        """Remove the original containers of the members that keep the new version."""
+        """Remove the originals of the members that keep the new version, and restore those whose copy is gone."""
         self._selected.clear()
-        for container in (await self._containers.listed()).values():
+        for container in (await self._containers.all()).values():
             if original := await self._original_of(container):
+                await self._rename(container, await self._park(original))
                 await self._engine.request("DELETE", original.path, allow=GONE)
+            else:
+                await self._unpark(container)
 
 
 def without_image_defaults(container: Container, defaults: Mapping[str, Any]) -> dict[str, Any]:
