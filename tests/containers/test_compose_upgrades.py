@@ -63,7 +63,7 @@ def test_containers_are_replaced_with_their_volumes_and_roll_back(corner, tmp_pa
 
 @nightly
 def test_the_image_of_the_last_release_is_built_from_its_tag(corner, tmp_path):
-    """The newer tag has the same image as the checkout, so it is skipped."""
+    """The newer tag has the same image as the checkout, so it is skipped. With its source mounted, no release can run."""
     corner.extra["XDG_CACHE_HOME"] = str(tmp_path / "cache")
     compose = COMPOSE.replace('image: "local/versioned:${TAG:-1}"', "build: image")
     write_project(tmp_path, mesh_of(TWO) + "upgrade: {from: last-release}", compose)
@@ -76,6 +76,9 @@ def test_the_image_of_the_last_release_is_built_from_its_tag(corner, tmp_path):
     run = corner.run("trial")
     assert run.ended(within=180) == 0, run.said() + run.printed()
     assert "1-kept,2-kept," in (run.folder / "logs/node-2/node-2.log").read_text()
+    (tmp_path / "compose.yaml").write_text(compose.replace("build: image", "build: image, volumes: ['./image:/app:ro']"))
+    code, _, err = corner.command("run")
+    assert (code, "from your checkout" in err) == (2, True), err
 
 
 def containers_of(engine) -> list[tuple]:

@@ -141,6 +141,21 @@ def test_the_nightly_job_upgrades_from_the_last_release_to_its_commit(place, tmp
     assert starts(tmp_path, "a") == ["1 - own", "2 1 own"]
 
 
+@nightly
+@pytest.mark.parametrize(("file", "committed"), [("settings.yaml", True), ("settings.yaml", False), ("protocol.py", True)])
+def test_a_release_that_would_read_newer_files_is_not_run(place, tmp_path, file, committed):
+    """Both versions would get the new file, so an incompatible change in it would pass."""
+    write_project(tmp_path, {"from": "last-release"}, ALL, own="1", env={"EXTRA": "${environment.dir}/" + file})
+    (tmp_path / file).write_text("1")
+    commit(tmp_path, "v1.0")
+    write_server(tmp_path / "server.py", "2")
+    (tmp_path / file).write_text("2")
+    if committed:
+        commit(tmp_path)
+    code, out, err = place.command("run")
+    assert (code, file in out + err, (tmp_path / "starts").exists()) == (2, True, False), out + err
+
+
 def start_persistent(place: Sandbox, *steps: dict, new: str = "2") -> None:
     write_project(place.folder, {"to": OTHER}, *steps, own="1", other=new)
     code, _, err = place.command("env", "up", "web.yaml")

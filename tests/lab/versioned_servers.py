@@ -8,9 +8,9 @@ from pathlib import Path
 
 _SERVER = """
 import os, pathlib, socket, sys
-name, port, folder = sys.argv[1:]
+name, port, starts = sys.argv[1:]
 data = pathlib.Path("data")
-with open(folder + "/starts", "a") as log:
+with open(starts, "a") as log:
     print(name, VERSION, data.read_text() if data.exists() else "-", pathlib.Path("mode").read_text(), file=log)
 if data.exists() and data.read_text() == "one-way" != VERSION or VERSION == "broken":
     sys.exit("fatal: this version cannot read the data")
@@ -44,7 +44,14 @@ def write_project(folder: Path, upgrade: dict, *steps: dict, own: str = "2", oth
         "vars": {"mode": "own"},
         "files": {"mode": "${var.mode}"},
         "binaries": {"server": {"path": "server.py", "native": "any"}},
-        "command": [sys.executable, "-S", "${binary.server}", "${member.name}", "${member.port.web}", "${environment.dir}"],
+        "command": [
+            sys.executable,
+            "-S",
+            "${binary.server}",
+            "${member.name}",
+            "${member.port.web}",
+            "${environment.dir}/starts",
+        ],
         "ready": {"http": {"url": URL}},
         "upgrade": upgrade,
     }

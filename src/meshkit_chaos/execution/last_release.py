@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
 
@@ -15,6 +15,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.commit_builds.build_cache import BuildCache, derive_recipe
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
+from meshkit_chaos.commit_builds.outside_inputs import InputFinder, find_changed_editable_sources, list_changes
 from meshkit_chaos.commit_builds.release_tags import list_releases
 from meshkit_chaos.commit_builds.worktrees import open_worktrees
 from meshkit_chaos.environments.kinds.driver import load_driver
@@ -30,6 +31,7 @@ from meshkit_chaos.native_binaries.directory_content import hash_content, list_b
 from meshkit_chaos.scenario.binary_references import binaries_used_by
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_list
 
 _MAX_RELEASES: Final = 10
 _CACHE_WAIT: Final = Duration(3600 * 10**9)
@@ -60,7 +62,9 @@ def with_last_release(description: EnvironmentDescription) -> EnvironmentDescrip
             builds = BuildCache(cache, recipe, worktrees=worktrees, clock=SystemClock(), report=logger.info)
             new = at_version(description, "new")
             images = load_driver(new).build_images(new, str) if recipe.builds_images(repository) else {}
-            return _with_first_different(description, tags, builds, _hash_binaries(new), images)
+            return _with_first_different(
+                description, tags, builds, _hash_binaries(new), images, edited=repository.uncommitted_paths()
+            )
 
     try:
         return retry_while_busy(build, _CACHE_WAIT)
@@ -96,12 +100,15 @@ def _with_first_different(
     builds: BuildCache,
     digests: Mapping[str, str],
     images: Mapping[str, str],
+    *,
+    edited: Collection[str] = (),
 ) -> EnvironmentDescription:
     """Choose the first release in which the members have other binaries or images than the new version."""
     used = binaries_used_by(*description.members)
     for tag in tags:
         commit = builds.repository.commit(f"refs/tags/{tag}")
         build = builds.require_build(commit)
+        _require_complete_build(builds, tag, commit, edited)
         if build.images == images and all(digests[name] == digest for name, digest in build.digests.items() if name in used):
             logger.info(f"skipping the release {tag}, which has the same digest as the new version")
             continue
@@ -109,6 +116,22 @@ def _with_first_different(
         binaries = {name: cached[name].path for name in build.digests} | settings_of(description, "old").binaries
         return _with_old_version(description, release=tag, binaries=binaries, service_images=build.images)
     raise _no_other_release(tags)
+
+
+def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edited: Collection[str]) -> None:
+    """Raise CannotRun if the members of a release would read newer files from the checkout, and so not be that release."""
+    changed, document = list_changes(builds, release, builds.recipe.commit)[0].union(edited), builds.recipe.document
+    finder = InputFinder(builds, changed - {document}, [Path(document)], only_members=True)
+    if files := sorted(finder.find_inputs(release, has_same_builds=False)):
+        raise CannotRun(
+            f"the members of {tag} may read {format_list(map(repr, files))} from your checkout, which has changed since",
+            hint="replace the bind mount or ${environment.dir}: copy the files into the image, or list them under `binaries`",
+        )
+    if directories := find_changed_editable_sources(builds, changed):
+        raise CannotRun(
+            f"the members of {tag} would import {format_list(map(repr, directories))} from your checkout (`pip install -e`)",
+            hint="set PYTHONPATH under `env` to the directory in ${binary.NAME} that has the package",
+        )
 
 
 def _no_other_release(tags: list[str]) -> CannotRun:

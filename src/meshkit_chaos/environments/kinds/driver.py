@@ -91,7 +91,7 @@ class ProjectSources:
     """The local files of a system, besides those that its environment file passes to commands.
 
     The images of ``built_members`` are built from ``contexts`` and ``dockerfiles``, with the arguments in ``build_settings``.
-    ``inputs`` are read at deployment.
+    ``inputs`` are read at deployment. ``member_mounts`` are those among them that the members see as files.
     """
 
     contexts: Sequence[Path] = ()
@@ -99,6 +99,7 @@ class ProjectSources:
     build_settings: str = ""
     built_members: Sequence[str] = ()
     inputs: Sequence[Path] = ()
+    member_mounts: Sequence[Path] = ()
 
 
 class Driver:

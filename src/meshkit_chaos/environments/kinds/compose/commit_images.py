@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from itertools import product
 from pathlib import Path
 from typing import Final
 
@@ -33,16 +34,23 @@ def find_sources(description: EnvironmentDescription, model: ComposeModel) -> Pr
         dockerfiles=[Path(build["context"], build.get("dockerfile", "Dockerfile")) for build in builds],
         build_settings=json.dumps([sorted(built), builds], sort_keys=True, ensure_ascii=False),
         built_members=[member for member, service in services.items() if service in built],
-        inputs=[*(folder / file for file in (*settings.files, *settings.env_files)), default_env_file, *_mounted_paths(model)],
+        inputs=[
+            *(folder / file for file in (*settings.files, *settings.env_files)),
+            default_env_file,
+            *find_mounted_paths(model, model["services"]),
+        ],
+        member_mounts=list(find_mounted_paths(model, services.values())),
     )
 
 
-def _mounted_paths(model: ComposeModel) -> Iterator[Path]:
-    for service in model["services"].values():
-        yield from (Path(mount["source"]) for mount in service.get("volumes") or () if mount["type"] == "bind")
-    for section in ("configs", "secrets", "volumes"):
-        for entry in (model.get(section) or {}).values():
-            if path := entry.get("file") or (entry.get("driver_opts") or {}).get("device"):
+def find_mounted_paths(model: ComposeModel, services: Iterable[str]) -> Iterator[Path]:
+    """Yield the host paths that these services mount, directly or through a config, secret or volume."""
+    for service, section in product(services, ("configs", "secrets", "volumes")):
+        for mount in model["services"][service].get(section) or ():
+            entry = (model.get(section) or {}).get(mount.get("source"), {})
+            if mount.get("type") == "bind":
+                yield Path(mount["source"])
+            elif path := entry.get("file") or (entry.get("driver_opts") or {}).get("device"):
                 yield Path(path)
 
 

@@ -6,6 +6,7 @@ import asyncio
 import sys
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -39,7 +40,7 @@ from meshkit_chaos.environments.kinds.compose.project_command_runner import Comp
 from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
 from meshkit_chaos.environments.kinds.compose.restart_risks import describe_existing_data, find_restart_risks
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
-from meshkit_chaos.environments.kinds.compose.version_preparation import prepare_versions
+from meshkit_chaos.environments.kinds.compose.version_preparation import prepare_versions, warn_about_mounts
 from meshkit_chaos.environments.kinds.driver import (
     DeploymentReview,
     Driver,
@@ -99,6 +100,9 @@ class ComposeDriver(Driver):
             survey = await survey_project(engine, state, project, [plan] if plan else [])
             if survey.problems:
                 raise survey.problems[0]
+            if upgrades := needs_both_versions(state.description, plan):
+                mounts = find_sources(state.description, (await project.load_models())[1]).member_mounts
+                survey = replace(survey, warnings=[*survey.warnings, *warn_about_mounts(mounts)])
             sys.stderr.writelines(
                 [*(f"warning: {line}\n" for line in survey.warnings), *(f"{line}\n" for line in survey.notes)]
             )
@@ -114,7 +118,6 @@ class ComposeDriver(Driver):
             elif plan is None and image != HELPER_IMAGE:
                 await ensure_helper_image(engine, image)
             await project.fetch_images(engine, print_progress)
-            upgrades = needs_both_versions(state.description, plan)
             versions = await prepare_versions(engine, state, project, request.folder) if upgrades else {}
         return ComposeEnvironment(
             state, request.folder, may_run=request.may_run, project=project, survey=survey, plan=plan, versions=versions

@@ -62,7 +62,7 @@ from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLi
 from meshkit_chaos.environments.kinds.compose.restart_risks import describe_existing_data, find_restart_risks
 from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
-from meshkit_chaos.environments.kinds.compose.version_preparation import require_replaceable
+from meshkit_chaos.environments.kinds.compose.version_preparation import require_replaceable, warn_about_mounts
 from meshkit_chaos.environments.kinds.driver import require_supported_faults
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
@@ -229,6 +229,9 @@ class ComposeEnvironment:
             self._restarts_before = {name: one.restarts for name, one in found.items() if one.is_stable}
             if self._settings.project:
                 self._warnings = await find_restart_risks(self.containers.engine, found, self._specs, [plan])
+                if has_upgrade(plan.scenario):
+                    mounts = (one for name in self.capabilities().members for one in found[name].facts["Mounts"] or ())
+                    self._warnings += warn_about_mounts(one["Source"] for one in mounts if one["Type"] == "bind")
                 warnings = (describe_existing_data(self.state, found), *self._warnings)
                 sys.stderr.writelines(f"warning: {line}\n" for line in warnings)
             await prepare_helper_image(self.containers.engine, self._settings.helper_image, plan, persistent=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +27,7 @@ from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.environments.version_overrides import images_at_version, settings_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import Version
+from meshkit_chaos.text_formatting import format_list
 
 
 async def prepare_versions(
@@ -93,3 +94,9 @@ def require_replaceable(containers: Mapping[str, Container], members: Collection
                 f"{member} cannot be upgraded, because {sidecar} shares a namespace of its container",
                 hint=f"let {member} join the namespace of {sidecar} instead",
             )
+
+
+def warn_about_mounts(paths: Iterable[object]) -> list[str]:
+    """Return a warning if members mount host paths, because mounted code would hide the code in both images."""
+    names = format_list(sorted(set(map(str, paths))))
+    return [f"both versions of the upgrade mount {names}; any code there is not upgraded"] if names else []

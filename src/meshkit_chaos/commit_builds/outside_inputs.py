@@ -1,0 +1,189 @@
+"""Finds the changed files that members may read from the checkout instead of from a commit's build."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection, Iterable, Iterator
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.commit_builds.build_cache import BuildCache
+from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.editable_installs import find_editable_sources
+from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables, launch_texts
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ProgramDescription
+
+_DIRECTORY: Final = "${environment.dir}"
+_CODE_SUFFIXES: Final = (".py", ".js", ".mjs", ".cjs", ".ts", ".rb", ".pl", ".php", ".lua", ".sh", ".bash", ".jar", ".dll")
+NOT_READ: Final = re.compile(
+    r"(docs?|\.github)/.*|(.*/)?(README.*|LICENSE.*|CHANGE(S|LOG).*|\.git\w+|chaos-[\w.-]+\.yaml|.*\.(md|rst|adoc))"
+)
+"""Documentation and this tool's own files, which count only if a setting names them exactly."""
+_PATH_END: Final = r"""[^\s,:;'"()]*"""
+_IMPORT: Final = re.compile(r"""(?m)^\s*(?:from|import)\s+(\w+)|(?:require\(|from )['"](?:\.+/)*([\w-]+)""")
+_MAX_TEXT_BYTES: Final = 1 << 20
+
+
+def list_changes(builds: BuildCache, old: Commit, new: Commit) -> tuple[set[str], Commit]:
+    """Return the paths that changed between two commits, and the first commit of the range that has the environment file."""
+    recipe, repository = builds.recipe, builds.repository
+    changed, first = set(repository.differing_paths(old, new)), old
+    if recipe.document and not repository.tracked_path(repository.root / recipe.document, old):
+        # The files that came with the environment file belong to the test. Only later edits to them are changes.
+        first = next(iter(repository.commits_touching(old, new, [Path(recipe.document)])), new)
+        changed -= set(repository.differing_paths(old, first, only="A"))
+        changed |= set(repository.differing_paths(first, new))
+    return changed, first
+
+
+def find_changed_editable_sources(builds: BuildCache, changed: Collection[str]) -> list[str]:
+    """Return the directories with changed code that Python imports from the checkout."""
+    editable = set(find_editable_sources(builds.recipe, builds.repository.root))
+    modules = [Path(path) for path in changed if path.endswith(".py")]
+    return sorted(str(one) for one in editable if any(path.with_suffix("").is_relative_to(one) for path in modules))
+
+
+def system_programs(environment: EnvironmentDescription) -> tuple[ProgramDescription, ...]:
+    """Return all programs except long-running clients, which belong to the test."""
+    return (*environment.members, *environment.dependencies, *(client for client in environment.clients if client.once))
+
+
+class InputFinder:
+    """Selects the changed files that members may read from outside their builds. Paths start at the repository's root."""
+
+    def __init__(
+        self, builds: BuildCache, changed: Collection[str], documents: Iterable[Path], *, only_members: bool = False
+    ) -> None:
+        self._builds, self._recipe, self._environment = builds, builds.recipe, builds.recipe.environment
+        self._inputs = self._recipe.sources.member_mounts if only_members else self._recipe.sources.inputs
+        if only_members:
+            self._environment = structs.replace(self._environment, clients=(), dependencies=())
+        self._root, self._changed = builds.repository.root, set(changed)
+        self._relevant = {path for path in changed if not NOT_READ.fullmatch(path)}
+        self._documents = set(map(str, documents))
+
+    def find_inputs(self, commit: Commit, *, has_same_builds: bool) -> set[str]:
+        """Return the changed files that settings and code refer to.
+
+        With equal builds nothing runs, so every change counts unless the builds are known to hold all the code.
+        """
+        named, found = set(self._named_paths()), set[str]()
+        built = self._builds.with_binaries_of(self._environment, commit).binaries
+        imported, provided, mentioned = set[str](), set[str](), set[str]()
+        for binary in (one for one in self._recipe.varied if one.native == "any"):
+            copy = Path(built[binary.name].path)
+            files = list(copy.rglob("*")) if copy.is_dir() else [copy]
+            provided.update(file.stem for file in files)
+            if any(f"${{binary.{binary.name}}}/.." in text for one in self._environment.members for text in launch_texts(one)):
+                provided.add(binary.name)
+            for text in (_read_text(file) for file in files if not file.is_symlink()):
+                named.update(self._checkout_paths_in(text))
+                imported.update(_imported_names(text) if has_same_builds or not binary.build else ())
+                mentioned.update(re.findall(r"/([\w.-]+)", text) if text.startswith("#!") else ())
+        found |= self._modules_named(imported - provided)  # they may be installed from the checkout
+        found |= {path for path in self._relevant if named and Path(path).name in mentioned and self._is_outside_builds(path)}
+        if has_same_builds and self._may_run_other_code(named):
+            found |= self._relevant
+        for path in self._with_included_files(named):
+            found |= self._changed & {path} | self._changes_at(path)
+        return found
+
+    def _is_outside_builds(self, path: str) -> bool:
+        return not any(Path(path).is_relative_to(binary.path) for binary in self._recipe.varied)
+
+    def _named_paths(self) -> Iterator[str]:
+        """Yield the paths that the environment passes to its programs. A ``*`` stands for a member's template."""
+        environment, programs = self._environment, system_programs(self._environment)
+        texts = [text for program in programs for text in launch_texts(program)]
+        texts += [joined.item for joined in environment.joined.values()]
+        for text in (expand_variables(environment, text) for text in texts):
+            endings = re.findall(f"{re.escape(_DIRECTORY)}({_PATH_END})", text)
+            endings += [text.removeprefix(_DIRECTORY)] if text.startswith(_DIRECTORY) else []
+            yield from self._inside(Path(self._recipe.folder + re.sub(r"\$\{[^}]*\}", "*", ending)) for ending in endings)
+            yield from self._checkout_paths_in(text)
+        words = (expand_variables(environment, word) for program in programs for word in program.command[:1])
+        yield from self._inside(Path(word) for word in words if "/" in word and "${" not in word)
+        yield from self._inside(self._inputs)
+
+    def _checkout_paths_in(self, text: str) -> Iterator[str]:
+        return self._inside(map(Path, re.findall(re.escape(str(self._root)) + _PATH_END, text)))
+
+    def _inside(self, paths: Iterable[Path]) -> Iterator[str]:
+        """Yield those paths that are in the repository, and the targets of any links among them."""
+        for path in paths:
+            for form in (path, Path(os.path.realpath(path))):
+                if (relative := self._recipe.to_repository_path(form, self._builds.repository)) is not None:
+                    yield str(relative)
+
+    def _with_included_files(self, named: Collection[str]) -> list[str]:
+        """Return the paths, and all paths that their files refer to, as by ``include``, ``source`` or a link."""
+        pending = sorted(named)
+        for path in pending:  # the list grows
+            file = Path(self._recipe.files_root, path)
+            found = [
+                file.parent / word.lstrip("/") for word in set(re.findall(r"[\w./*-]*[\w*]\.\w+|\.env\b", _read_text(file)))
+            ]
+            found = [one for one in found if "*" in one.name or os.path.isfile(one)]  # noqa: PTH113  # the word may be too long
+            found += [one for one in file.rglob("*") if one.is_symlink()] if os.path.lexists(file) else []
+            if file in self._recipe.sources.inputs and file.suffix in (".yaml", ".yml"):  # it also names files in its images
+                found = [one for one in found if one.suffix not in _CODE_SUFFIXES and "ockerfile" not in one.name]
+            pending += sorted(set(self._inside(found)).difference(pending, self._documents))
+        return pending
+
+    def _changes_at(self, path: str) -> set[str]:
+        """Return the changes in a directory, to a submodule that contains the path, or to the modules of a script."""
+        file = Path(self._recipe.files_root, path)
+        patterns = [path, f"{path}/*"]
+        patterns += [f"{Path(path).parent}/*{file.suffix}"] if file.suffix in _CODE_SUFFIXES and file.suffix != ".sh" else []
+        patterns = [pattern.removeprefix("./").replace("[", "[[]") for pattern in patterns]
+        found = {one for one in self._relevant if path.startswith(f"{one}/") or any(fnmatchcase(one, p) for p in patterns)}
+        text = _read_text(file)
+        imported = _imported_names(text)
+        found |= self._modules_named(imported)
+        if file.suffix == ".py" and not re.search(r"sys\.path|__file__", text):
+            # Python looks beside the script first. A module anywhere else is reached through its build.
+            beside = {one: Path(os.path.relpath(one, Path(path).parent)).parts for one in found}
+            return {
+                one for one, parts in beside.items() if len(parts) == 1 or parts[0] in imported or self._is_outside_builds(one)
+            }
+        return found
+
+    def _modules_named(self, names: set[str]) -> set[str]:
+        code = (path for path in self._relevant if path.endswith(_CODE_SUFFIXES))
+        return {path for path in code if names.intersection(Path(path).with_suffix("").parts)}
+
+    def _may_run_other_code(self, named: Collection[str]) -> bool:
+        """Return whether a member may run code from the repository that is in none of the builds."""
+        recipe, files_root = self._recipe, Path(self._recipe.files_root)
+        varied = {binary.name for binary in recipe.varied}
+        others = (member for member in self._environment.members if member.name not in recipe.sources.built_members)
+        launchers = [binary.path for binary in recipe.varied if not binary.build and binary.native == "any"]
+        return (
+            any(varied.isdisjoint(binaries_used_by(member)) for member in others)
+            or any(self._inside(Path(binary.path) for binary in recipe.fixed))
+            or any(str(self._root) in word for binary in recipe.varied for word in binary.build[1:])
+            or any(Path(recipe.folder).is_relative_to(self._root / path) for path in named)
+            or any(_is_code(root / path) for path in (*named, *launchers) for root in (files_root, self._root))
+        )
+
+
+def _is_code(file: Path) -> bool:
+    is_executable = os.access(file, os.X_OK) and file.is_file()
+    return is_executable or file.suffix in _CODE_SUFFIXES or _read_text(file).startswith("#!")
+
+
+def _imported_names(text: str) -> set[str]:
+    return {python or node for python, node in _IMPORT.findall(text)}
+
+
+def _read_text(file: Path) -> str:
+    """Return the content of a small text file, or an empty string for anything else."""
+    try:
+        content = file.read_bytes() if file.is_file() and file.stat().st_size <= _MAX_TEXT_BYTES else b""
+    except OSError:
+        return ""
+    return "" if b"\0" in content else content.decode(errors="replace")
