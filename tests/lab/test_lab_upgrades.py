@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 from lab_runs import Sandbox, assert_passed, wait_for
-from versioned_servers import ALL, BACK, ONE, starts, write_project, write_server
+from versioned_servers import ALL, BACK, ONE, URL, starts, write_project, write_server
 
 from meshkit_chaos.history.result_to_stored_values import deployed_executables
 from meshkit_chaos.run_journal import events as ev
@@ -210,6 +210,39 @@ def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(pla
     assert sorted(len(starts(tmp_path, member)) for member in "ab") == [2, 6]
     again = place.run("trial", "--env=web", "--allow-upgrade", out="again")
     assert (again.ended(), again.verdict().verdict) == (2, "invalid")
+
+
+@nightly
+@pytest.mark.parametrize(
+    ("new", "problem"), [("2", ""), ("spoils-data", "up was not good"), ("moves-data", "of the workload values")]
+)
+def test_the_restored_version_must_work_and_have_its_data(place, tmp_path, new, problem):
+    """A ready member is not enough. Only `--accept` clears such a problem."""
+    write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "1s"}, own="1", other=new, members=["a"])
+    scenarios = json.loads((tmp_path / "chaos-scenarios.yaml").read_text())
+    operations = {
+        "add": {"http": {"url": URL + "${value}?${key}"}},
+        "read": {"http": {"url": URL + "all?${key}"}, "value": {"pattern": r"(\d+)"}},
+    }
+    scenarios["workloads"] = {"values": {"model": "set", "operations": operations}}
+    scenarios["scenarios"][0]["objectives"].append({"consistent": "values"})
+    (tmp_path / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
+    assert place.command("env", "up", "web.yaml")[0] == 0
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    assert (run.ended(within=90), problem in run.said()) == (3 if problem else 0, True), run.said() + run.printed()
+    assert place.command("recover", "web", "--wait=1m")[0] == (3 if problem else 0)
+    assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
+
+
+@nightly
+def test_a_new_version_that_exits_after_a_few_seconds_fails(place, tmp_path):
+    """The run waits for that, although its objective is decided earlier."""
+    write_project(tmp_path, {"from": OTHER}, ALL, own="dies-later")
+    scenarios = tmp_path / "chaos-scenarios.yaml"
+    scenarios.write_text(scenarios.read_text().replace('"3s"', '"1s"'))
+    run = place.run("trial")
+    assert run.ended() == 1, run.said()
+    assert run.events(ev.StartFailed)
 
 
 def run_pack(place: Sandbox, *arguments: str) -> list[tuple[str, str]]:

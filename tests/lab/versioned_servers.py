@@ -7,19 +7,26 @@ import sys
 from pathlib import Path
 
 _SERVER = """
-import os, pathlib, socket, sys
+import pathlib, signal, socket, sys
 name, port, starts = sys.argv[1:]
 data = pathlib.Path("data")
 with open(starts, "a") as log:
     print(name, VERSION, data.read_text() if data.exists() else "-", pathlib.Path("mode").read_text(), file=log)
 if data.exists() and data.read_text() == "one-way" != VERSION or VERSION == "broken":
     sys.exit("fatal: this version cannot read the data")
+writer = data.read_text() if data.exists() else ""
 data.write_text(VERSION)
+values = pathlib.Path("values")
+values.write_text("") if writer == "moves-data" else values.touch()
+signal.alarm(3 if VERSION == "dies-later" else 0)
 server = socket.create_server(("127.0.0.1", int(port)))
 while True:
     with server.accept()[0] as client:
-        client.recv(4096)
-        client.sendall(b"HTTP/1.0 200 OK\\r\\n\\r\\n")
+        path = b"".join(client.recv(4096).split()[1:2]).decode().partition("?")[0]
+        if path[1:].isdecimal():
+            values.write_text(f"{values.read_text()} {path[1:]}")
+        status = 503 if writer == "spoils-data" and path == "/" else 200
+        client.sendall(f"HTTP/1.0 {status} OK\\r\\n\\r\\n[{','.join(values.read_text().split())}]".encode())
 """
 URL = "http://${member.host}:${member.port.web}/"
 ALL = {"fault": "upgrade", "target": {"share": "100%"}, "with": {"pause": "0s"}}
@@ -52,7 +59,7 @@ def write_project(folder: Path, upgrade: dict, *steps: dict, own: str = "2", oth
             "${member.port.web}",
             "${environment.dir}/starts",
         ],
-        "ready": {"http": {"url": URL}},
+        "ready": {"http": {"url": URL + "ready"}},
         "upgrade": upgrade,
     }
     trial = {"id": "trial", "title": "Trial", "owner": "team", "steps": steps, "spread": "0s", "rollback": {"within": "3s"}}

@@ -106,7 +106,7 @@ def _max_run_duration(scenario: Scenario, environment: EnvironmentDescription, *
     before = sum(waits, _max_action_time(environment) + STEADY_STATE_TIMEOUT + lag * 3 + slowness * 3)
     before += kind_of(environment).extra_deploy_time(environment)
     if has_upgrade(scenario):  # a persistent system gets its first version back, one member at a time
-        before += _max_action_time(environment) * (len(environment.members) + 2)
+        before += _max_action_time(environment) * (len(environment.members) + 2) + scenario.rollback.within * 2
     return before + scenario.timeout + scenario.rollback.within * (injections + 1) + _LEVER_TIMEOUT * 2
 
 

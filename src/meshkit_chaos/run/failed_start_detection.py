@@ -12,6 +12,9 @@ from meshkit_chaos.run_journal import events as ev
 
 _START_UP_NS: Final = 5 * 10**9
 """An exit this soon after a start is a failed start. Many servers open their port before they read their data."""
+_CHANGED_START_UP_NS: Final = 60 * 10**9
+_CHANGES_DATA_OR_CODE: Final = ("corrupt-file", "power-loss", "upgrade")
+"""After these faults, a run lasts for the start-up time, and a later exit within a minute is a failed start too."""
 
 
 class FailedStarts:
@@ -21,6 +24,8 @@ class FailedStarts:
         self._environment = environment
         self._errors: dict[str, FailedStart] = {}
         self._recent: dict[str, tuple[str, int]] = {}
+        self.watched_until = 0
+        """The monotonic time before which the run must not end."""
         self.down: set[str] = set()
         """The members whose failed start was reported, and that have not started since."""
 
@@ -41,9 +46,12 @@ class FailedStarts:
         exits = [error for error in errors if isinstance(error, ExitedAtStartUp)]
         return [self._report(node, error, active) for error in exits or errors]
 
-    def watch(self, node: str, members: Iterable[str], *, now: int) -> None:
+    def watch(self, node: str, members: Iterable[str], *, fault: str, now: int) -> None:
         """Attribute early exits of these members to the injection that has just restarted them."""
-        self._recent |= dict.fromkeys(members, (node, now))
+        is_changed = fault in _CHANGES_DATA_OR_CODE
+        self._recent |= dict.fromkeys(members, (node, now + (_CHANGED_START_UP_NS if is_changed else _START_UP_NS)))
+        if is_changed:
+            self.watched_until = now + _START_UP_NS
 
     def stop_watching(self) -> None:
         """Stop attributing exits to earlier starts, because a new fault may cause them."""
@@ -51,8 +59,8 @@ class FailedStarts:
 
     async def explain_exit(self, member: str, active: Collection[InjectionProof], *, now: int) -> ev.StartFailed | None:
         """Return a failed start if a member that was found dead had only just been restarted."""
-        node, started = self._recent.pop(member, ("", 0))
-        if not node or now - started > _START_UP_NS or not isinstance(self._environment, ReadsOutput):
+        node, until = self._recent.pop(member, ("", 0))
+        if not node or now > until or not isinstance(self._environment, ReadsOutput):
             return None
         output = await self._environment.last_output(member)
         return self._report(node, ExitedAtStartUp("it exited right after its start", hint=output, member=member), active)

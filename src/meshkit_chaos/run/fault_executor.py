@@ -184,7 +184,7 @@ class FaultExecutor:
         if failed := _format_member_problems(missing):
             for member, state in (await self._try_observe()).items() if proof.fault.by_identity else ():
                 if member in proof.members and not state.up:
-                    self.failed_starts.watch(injection_id, (member,), now=self._clock.monotonic_ns())
+                    self.failed_starts.watch(injection_id, (member,), fault=proof.fault.kind, now=self._clock.monotonic_ns())
                     await self.explain_exit(member)
             self._notify(do.InjectionResult(node, f"the fault {proof.fault.kind} did not take effect ({failed})"))
             return
@@ -434,7 +434,8 @@ class FaultExecutor:
         )
         injection = self._injections[node.id] = _Injection(proof=proof, intent=intent, before=before)
         self._unconfirmed.add(node.id)
-        self.failed_starts.stop_watching()
+        if fault is not UPGRADE:  # a member that exits while the next one is upgraded fails the same rollout
+            self.failed_starts.stop_watching()
         self.moved_members.difference_update(members if fault.excuses else ())
         self._active.only_reverts_remain = all(
             one.id in self._injections for one in self._plan.nodes if isinstance(one, InjectNode)
@@ -589,7 +590,7 @@ class FaultExecutor:
             )
             return
         if calls and (was_down or any(isinstance(call, Start) for call in injection.intent.calls)):
-            self.failed_starts.watch(node, members, now=self._clock.monotonic_ns())
+            self.failed_starts.watch(node, members, fault=injection.intent.fault, now=self._clock.monotonic_ns())
         for name in sorted(crashed - self.may_exit):
             self._emit(ev.MemberDied(member=name, detail="it exited after its start, so the revert was retried"))
         await self._record_replaced_members(identities, one_process="hit-process" in injection.proof.fault.pulls)

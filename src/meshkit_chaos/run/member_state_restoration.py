@@ -36,7 +36,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
 )
 from meshkit_chaos.run.owner_changes import OwnerChanges
 from meshkit_chaos.run.process_stability import find_hit_processes, find_unstable_processes
-from meshkit_chaos.run.version_restoration import NOT_RESTORED, restore_first_version
+from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, NOT_RESTORED, restore_first_version
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -79,8 +79,8 @@ class MemberRestorer:
         self._problems: dict[str, str] = {}
         self._has_ended_fault = False
         verified = record.last(ev.EnvironmentVerified)
-        earlier = verified[1].differences if verified is not None and owner_changes is not None else ()
-        self._version_problems = tuple(one for one in earlier if one.startswith(NOT_RESTORED))
+        lasting = (BROKEN_BY_RESTORING,) if owner_changes is None else (BROKEN_BY_RESTORING, NOT_RESTORED)
+        self._version_problems = tuple(one for one in verified[1].differences if one.startswith(lasting)) if verified else ()
 
     async def restore(self, *, keep_versions: bool = False) -> tuple[str, ...]:
         """Revert the run's faults, newest first, wait for late effects, and verify the members.
@@ -132,7 +132,7 @@ class MemberRestorer:
 
     async def is_left_to_owner(self) -> bool:
         """Return whether an action was skipped because of a change after the run, and no other fault is active."""
-        gave_up = self._skipped or any(one.startswith(NOT_RESTORED) for one in self._version_problems)
+        gave_up = self._skipped or any(one.startswith((BROKEN_BY_RESTORING, NOT_RESTORED)) for one in self._version_problems)
         changed = await self._find_changed_members() if gave_up else None
         return changed is not None and not any(
             state.layers or state.conditions or (name not in self._skipped and (state.paused or not state.up))

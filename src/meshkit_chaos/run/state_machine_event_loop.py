@@ -35,11 +35,12 @@ from meshkit_chaos.run.live_indicators import NO_LAG, LiveIndicators
 from meshkit_chaos.run.owner_changes import record_outside_changes
 from meshkit_chaos.run.process_stability import find_hit_processes, find_unstable_processes
 from meshkit_chaos.run.required_observation_time import revert_outage_waits, stay_outage_waits
+from meshkit_chaos.run.restored_system_check import find_bad_indicators, find_lost_values
 from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, SampleCollector, SampleSink
 from meshkit_chaos.run.scenario_prerequisite_checks import check_prerequisites
 from meshkit_chaos.run.state_machine import State, expected_unavailable, step
 from meshkit_chaos.run.unexpected_exits import DeathDetector
-from meshkit_chaos.run.version_restoration import restore_first_version
+from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, restore_first_version
 from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal
@@ -108,6 +109,8 @@ class Engine:
             emit=self.emit,
             notify=self._notify,
         )
+        self._find_bad_indicators = partial(find_bad_indicators, plan, make_sampler, self._facts, clock)
+        self._good_before: list[str] = []
         self._before: dict[str, MemberState] | None = None
         self._deaths: DeathDetector | None = None
         self._pending_intents: dict[str, tuple[str, ...]] = {}
@@ -365,6 +368,9 @@ class Engine:
         await self._executor.versions.identify()
         self._before = await self._environment.observe()
         self._deaths = DeathDetector(self._before)
+        scenario, live = self._plan.scenario, self._collector.live_indicators
+        verified = (name for name in scenario.rollback.verify if live.last(name).state == "good")
+        self._good_before = list(dict.fromkeys((*scenario.steady_state.indicators, *verified)))
         self.emit(ev.FingerprintTaken(when="before", members=self._before), sync=True)
 
     async def _await_condition(self, node_id: str) -> None:
@@ -393,6 +399,9 @@ class Engine:
             live = self._collector.live_indicators
             watched = stay_outage_waits(self._plan) | revert_outage_waits(self._plan, live.last_good(), live.revert_times())
             await self._steady_state.wait_for_outages_to_end(watched, until=until)
+        while self._is_watching_starts():
+            await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
+            await self._check_members()
         await self._check_members()
         unstable = await self._run_slow_checks(until)
         while True:
@@ -412,6 +421,11 @@ class Engine:
             differences = await self._restore_first_version(differences)
         await self._conclude_verification(differences, unstable=unstable, measured=not restores)
 
+    def _is_watching_starts(self) -> bool:
+        """Return whether a member that restarted with other data or code may still be reading its data."""
+        is_recent = self._clock.monotonic_ns() < self._executor.failed_starts.watched_until
+        return is_recent and not self._state.abort and not kind_of(self._plan.environment).virtual
+
     async def _conclude_verification(self, differences: tuple[str, ...], *, unstable: tuple[str, ...], measured: bool) -> None:
         """Record the result. ``measured`` is false if the members were restarted after the last samples."""
         if not (self._state.deploys or differences) and (self._executor.targeted_members or not self._state.abort):
@@ -426,6 +440,7 @@ class Engine:
         if differences and not self._state.abort:  # the restarts would hide them
             self.emit(ev.ProblemNoted(where="upgrade", message="; ".join(differences), rules_out_pass=True))
         await self._stop_measuring()
+        stored = {} if self._state.abort else await self._workloads.read_stored_values()
         interrupted = self._executor.versions.interrupted
         if problems := await restore_first_version(self._environment, self._plan.environment, interrupted=interrupted):
             return (*problems, *(await compare_with_fingerprint(self._environment, self._before))[1])
@@ -433,7 +448,11 @@ class Engine:
         until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
         while (differences := (await self._compare_with_fingerprint())[1]) and self._clock.monotonic_ns() < until:  # noqa: ASYNC110  # the state is polled
             await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
-        return differences
+        bad, lost = await asyncio.gather(
+            self._find_bad_indicators(indicators=self._good_before),
+            find_lost_values(self._plan, self._workloads, stored, self._clock),
+        )
+        return differences or tuple(f"{BROKEN_BY_RESTORING}: {problem}" for problem in (*bad, *lost))
 
     async def _run_slow_checks(self, until: int) -> tuple[str, ...]:
         """Watch the processes that faults hit, and wait for health checks. Describe the processes that do not stay up."""

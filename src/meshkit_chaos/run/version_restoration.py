@@ -16,6 +16,7 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 
 NOT_RESTORED: Final = "the first version could not be restored"
+BROKEN_BY_RESTORING: Final = "the first version runs again, but needs a repair and then `meshkit-chaos recover --accept`"
 _MIN_UPTIME_S: Final = 2
 """A member may open its port, and so count as ready, before it reads its data."""
 _ADVICE: Final = "to keep the new version, use `meshkit-chaos recover --accept`"

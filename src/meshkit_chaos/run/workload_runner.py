@@ -13,7 +13,7 @@ from collections import deque
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import count
+from itertools import count, product
 from random import Random
 from typing import Any, Final, Literal
 
@@ -169,6 +169,22 @@ class _RunningWorkload:
         finally:
             await client.close()
         return True
+
+    async def read_stored_values(self) -> set[Hashable]:
+        """Return each key and value that any member holds, without recording the reads."""
+        client, found = self._open_client(), set[Hashable]()
+        try:
+            for key, member in product(self._keys, self._members):
+                await client.prepare()
+                request = Request("read", key, None, f"{self._prefix}-final")
+                reply = await self._perform(client, 0, member, request, limit=_FINAL_READ_TIMEOUT, record=lambda _: None)
+                if reply.outcome == "ok" and reply.value is not None:
+                    found.update(
+                        (key, hashable(one)) for one in (reply.value if isinstance(reply.value, list) else [reply.value])
+                    )
+        finally:
+            await client.close()
+        return set() if self.workload.model == "register" and len(found) > len(self._keys) else found  # a member lags
 
     async def _perform(
         self, client: WorkloadClient, process: int, member: str, request: Request, *, limit: Duration, record: RecordEvent
@@ -328,6 +344,15 @@ class WorkloadRunner:
                     workload=name, final_read=was_read, disagreement=running.disagreement, unread=running.unread
                 )
             )
+
+    async def read_stored_values(self) -> dict[str, set[Hashable]]:
+        """Return what the system holds for each workload that has a ``read`` operation. Call this after ``finish``."""
+        found = {}
+        for name, running in self._workloads.items():
+            if "read" in running.workload.operations:
+                with suppress(EnvironmentProblem):
+                    found[name] = await running.read_stored_values()
+        return found
 
     async def cancel(self) -> None:
         """Stop the clients at once. Their operations in progress keep an unknown outcome."""
