@@ -112,6 +112,8 @@ def test_another_machine_restores_the_first_version(namespace, kind):
     with contextlib.suppress(ProcessLookupError):
         os.kill(record.started.pid, signal.SIGKILL)
     run.wait()
+    assert system.run("recover", "echo.yaml", "--accept", "--wait=2m") != 0
+    assert "runs both versions" in system.output
     assert system.run("recover", "echo.yaml", "--wait=2m", MESHKIT_CHAOS_STATE=str(system.folder / "elsewhere")) == 0, (
         system.output
     )

@@ -165,18 +165,24 @@ class PodVersions:
             )
 
     async def finish(self) -> None:
-        """Resume the rollouts of each workload, with the new image if any of its pods still has that."""
+        """Resume the rollouts of each workload, with the image that all its pods have. Raises EnvironmentProblem."""
         upgraded, no_record = set(await self.find_upgraded_members()), {"metadata": {"annotations": {_ANNOTATION: None}}}
         for group, upgrade in (await self._read_records()).items():
             template = upgrade.template("old" if upgraded.isdisjoint(group.members) else "new")
             spec = upgrade.rollout | ({} if await self._was_changed_outside(group, upgrade) else template)
-            replica_set = self._template_path(group, upgrade)
-            has_replica_set = upgrade.replica_set and await self._scope.api.find(replica_set)
+            template_path = self._template_path(group, upgrade)
+            if "template" in spec and 0 < len(upgraded.intersection(group.members)) < len(group.members):
+                image = _image_of(await self._scope.api.get(template_path), group)
+                raise EnvironmentProblem(
+                    f"{group.label} runs both versions, so resuming its rollouts would replace pods",
+                    hint=f"recover without --accept, or first delete the pods that do not run {image}, one at a time",
+                )
+            has_replica_set = upgrade.replica_set and await self._scope.api.find(template_path)
             if has_replica_set:
-                await self._patch(replica_set, {"spec": upgrade.template("old")})
+                await self._patch(template_path, {"spec": upgrade.template("old")})
             await self._patch(self._path(group), no_record | {"spec": spec})
             if has_replica_set:  # Kubernetes copies a Deployment's annotations there
-                await self._patch(replica_set, no_record)
+                await self._patch(template_path, no_record)
 
     async def _was_changed_outside(self, group: MemberGroup, upgrade: _Upgrade) -> bool:
         expected = {upgrade.old} if upgrade.replica_set else {upgrade.old, upgrade.new}
