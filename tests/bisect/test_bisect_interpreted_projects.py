@@ -58,6 +58,13 @@ def untrack_chaos_directory(project: MadeUpRepository) -> None:
         (reading("/a.conf") | {"chaos/a.conf": "include ../b.conf"}, {"b.conf": "1"}, "b.conf"),
         ({RULES: "from shared import RECOVERS"}, {"src/shared/__init__.py": BROKEN}, "shared"),
         ({RULES: "open('CHECKOUT/data/a')"}, {"data/a": "1"}, "data/a"),
+        (reading("/../generated/a.conf") | {".gitignore": "generated/"}, {"a.in": "1"}, "a.in"),
+        (
+            mesh(app="path: ../out, build: [cp, -r, ../app, ../out]", more='env: {LIB: "${environment.dir}/../out"}')
+            | {".gitignore": "out/"},
+            {RULES: BROKEN},
+            RULES,
+        ),
         ({"a": ""}, {"requirements.txt": "raft==2"}, "requirements.txt"),
         ({RULES: "from app.more import RECOVERS"}, {"app/more.py": BROKEN}, "app/more.py"),
         ({"a": ""}, mesh(more="env: {FAST: '1'}"), "starts the members"),
@@ -151,3 +158,36 @@ def test_editable_install_must_not_replace_the_build(project: MadeUpRepository, 
     project.edit("Use it", "chaos/mesh.yaml", 'python3, "${binary.app}', f'{prefix}/bin/python, "${{environment.dir}}')
     project.commit("Change", {RULES: BROKEN})
     assert ("not compared" not in str(compare_last_commit(code=2)["notes"])) is is_compared
+
+
+def test_absolute_link_into_the_checkout_gets_no_all_clear(project: MadeUpRepository) -> None:
+    """Both builds have the same link, but not its target."""
+    Path("app/tuning.ini").symlink_to(project.folder / "tuning.ini")
+    project.git("add", "app")
+    project.commit("Link", {"tuning.ini": "1"})
+    project.commit("Change", {"tuning.ini": "2"})
+    assert "tuning.ini are not compared" in str(compare_last_commit(code=2)["notes"])
+
+
+def test_optional_script_and_passed_variable_change_the_build(
+    project: MadeUpRepository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The old commit does not get the script, and the cache does not hide the variable."""
+    command = "cp -r ../app out; if [ -f post.sh ]; then sh post.sh; fi"
+    project.commit("Set up", mesh(app=f"path: out, pass_on: [FULL], build: [sh, -c, '{command}']"))
+    project.commit("Add a step", {"chaos/post.sh": 'test -z "$FULL" || touch out/full'})
+    compare_last_commit(code=0)
+    monkeypatch.setenv("FULL", "1")
+    compare_last_commit(code=2)
+
+
+def test_script_that_was_edited_and_then_moved_gets_no_all_clear(project: MadeUpRepository) -> None:
+    """The old commit can only be built with the edited script."""
+    untrack_chaos_directory(project)
+    old = project.commit("Add a script", {"pack.sh": "cp -r app out\n"})
+    project.commit("Edit it", {"pack.sh": "cp -r app out\ntouch out/slow\n"})
+    project.git("mv", "pack.sh", "build.sh")
+    project.git("add", "chaos")
+    project.commit("Move it", mesh(app="path: ../out, folder: .., build: [sh, build.sh]"))
+    assert run(["compare", old, "HEAD", *FILE, "--allow-commands"]) == 2
+    assert "build.sh are not compared" in Path("chaos-compare/compare.json").read_text()

@@ -63,11 +63,13 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             f"Changes to {format_list(map(one_line, lists))} are not compared, because all runs use the packages on this "
             "machine. To test them, install the packages into the build with a `build` command."
         )
-    edited = changed.intersection(before.borrowed if first != old else ()) - documents - files
+    edited = changed.intersection(before.borrowed if first != old else ())
+    edited |= {path for path in before.borrowed if runner.builds.repository.was_edited(path, old, new)}
+    edited -= {*map(str, runner.documents), *files}
     if names := format_list(one_line(path) for path in sorted(edited) if not NOT_READ.fullmatch(path)):
         sentences.append(
             f"Changes to {names} are not compared, because {old.short} was built with the newest version. To test them, "
-            f"start from {first.short}."
+            "start from a commit that has these files, or use `meshkit-chaos run` on each commit."
         )
     return sentences
 

@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import Final
 
 import msgspec
 from msgspec import Struct, structs
@@ -32,6 +34,9 @@ from meshkit_chaos.native_binaries.directory_content import copy_content, list_b
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.binary_references import binaries_used_by, programs_in_binary
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
+
+_SECRET: Final = re.compile(r"(?i)token|secret|passw|credential|auth|_key$")
+"""Credentials change from job to job, but do not change a build."""
 
 
 class CommitBuild(Struct, frozen=True, kw_only=True):
@@ -182,15 +187,13 @@ def _binaries_at_commit(
 def _files_to_borrow(
     recipe: BuildRecipe, repository: SourceRepository, commit: Commit, worktree: Path, binaries: Sequence[BinaryDescription]
 ) -> Iterator[Path]:
-    """Yield the build scripts, and the environment file's directory if the commit is older than that file."""
+    """Yield the Dockerfiles, and the environment file's directory if the commit is older than that file."""
     root, folder = Path(recipe.files_root), repository.relative_path(Path(recipe.folder))
     if folder is not None and folder.parts and not (worktree / folder / Path(recipe.environment.path).name).exists():
         moved = map(Path, repository.differing_paths(commit, recipe.commit, only="R"))
         is_new = not (worktree / folder).exists() and not any(path.is_relative_to(folder) for path in moved)
         if is_new or "chaos" in folder.name:  # any other directory may hold the system's own source
             yield from list_test_directory(root, folder, outputs=[Path(one.path) for one in binaries if one.build])
-    for binary in binaries:
-        yield from find_build_scripts(binary, root)
     for dockerfile in recipe.sources.dockerfiles:
         if dockerfile.is_absolute() and (path := recipe.to_repository_path(dockerfile, repository)):
             yield path
@@ -220,12 +223,16 @@ class BuildCache:
 
     @property
     def untracked_inputs(self) -> list[str]:
-        """The digests of the scripts and image settings that affect a build without being part of its commit."""
+        """The digests of the scripts, variables and image settings that affect a build without being part of its commit."""
         recipe, root = self.recipe, Path(self.recipe.files_root)
         files = [Path(word) for binary in recipe.varied for word in binary.build if word.startswith("/")]
         if not recipe.document:
             files += [root / path for binary in recipe.varied for path in find_build_scripts(binary, root)]
         scripts = [borrowed_digest(file) for file in files if os.path.isfile(file)]  # noqa: PTH113  # the word may be too long
+        if passed := [
+            (name, os.environ.get(name)) for binary in recipe.varied for name in binary.pass_on if not _SECRET.search(name)
+        ]:
+            scripts.append(hashlib.sha256(repr(passed).encode()).hexdigest())
         settings = recipe.sources.build_settings.replace(recipe.files_root, "")
         return [*scripts, hashlib.sha256(settings.encode()).hexdigest()] if recipe.sources.contexts else scripts
 
@@ -272,18 +279,26 @@ class BuildCache:
         is_stored = all((self._binaries / digest).exists() for digest in record.digests.values())
         return record if is_current and is_stored and self._driver.has_images(record.images) else None
 
-    def _build_commit(self, commit: Commit) -> CommitBuild:
-        """Build a commit in a temporary worktree, and store the output. Return its digests, or the first problem."""
+    def _build_commit(self, commit: Commit, *, with_newer_scripts: bool = False) -> CommitBuild:
+        """Build a commit in a temporary worktree, and store the output. Return its digests, or the first problem.
+
+        A commit gets newer build scripts only if it fails without them, because an optional script is a change of its own.
+        """
         with self.worktrees.checked_out(commit, purpose="build") as root:
             started_ns, binaries = self._clock.monotonic_ns(), _binaries_at_commit(self.recipe, self.repository, commit, root)
             wanted = list(_files_to_borrow(self.recipe, self.repository, commit, root, binaries))
+            scripts = (path for binary in binaries for path in find_build_scripts(binary, Path(self.recipe.files_root)))
+            missing = [path for path in scripts if path not in wanted and not os.path.lexists(root / path)]
+            wanted += missing if with_newer_scripts else ()
             borrowed = borrow_files(wanted, root=Path(self.recipe.files_root), worktree=root)
             try:
                 digests = {binary.name: self._build_binary(binary, commit, root) for binary in binaries}
                 result = CommitBuild(digests=digests, images=self._build_images(root))
             except EnvironmentProblem as error:
                 result = CommitBuild(problem=one_line(error.message.replace(f"{root}/", "")))
-            return structs.replace(result, borrowed=borrowed, seconds=(self._clock.monotonic_ns() - started_ns) / 1e9)
+        if result.problem and missing and not with_newer_scripts:
+            return self._build_commit(commit, with_newer_scripts=True)
+        return structs.replace(result, borrowed=borrowed, seconds=(self._clock.monotonic_ns() - started_ns) / 1e9)
 
     def _build_binary(self, binary: BinaryDescription, commit: Commit, root: Path) -> str:
         """Build and store one binary in a worktree, and return its digest. Raises EnvironmentProblem."""

@@ -94,6 +94,11 @@ class SourceRepository:
         options = ("-r", "-z", "--name-only", "--find-renames" if "R" in only else "--no-renames", f"--diff-filter={only}")
         return self._git_output("diff-tree", *options, "--ignore-submodules=none", old.id, new.id, "--").split("\0")[:-1]
 
+    def was_edited(self, path: str, old: Commit, new: Commit) -> bool:
+        """Return whether a file's content changed between two commits after it was added, even under another name."""
+        options = ("--follow", "--format=", "--name-status", f"{old.id}..{new.id}")
+        return bool(re.search(r"(?m)^(M|[RC]0)", self._git_output("log", *options, "--", path)))
+
     def has_source(self, path: Path, commit: Commit) -> bool:
         """Return whether a path from the root is a commit's file or directory, or is in one of its submodules or links."""
         entries = [self._git_output("ls-tree", commit.id, "--", str(one)) for one in (path, *path.parents[:-1])]

@@ -14,6 +14,7 @@ from msgspec import structs
 from meshkit_chaos.commit_builds.build_cache import BuildCache
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.editable_installs import find_editable_sources
+from meshkit_chaos.git import git_output
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables, launch_texts
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ProgramDescription
 
@@ -84,12 +85,43 @@ class InputFinder:
                 named.update(self._checkout_paths_in(text))
                 imported.update(_imported_names(text) if has_same_builds or not binary.build else ())
                 mentioned.update(re.findall(r"/([\w.-]+)", text) if text.startswith("#!") else ())
+        links = (file for one in self._recipe.varied for file in Path(built[one.name].path).rglob("*") if file.is_symlink())
+        named.update(self._inside(link.readlink() for link in links if link.readlink().is_absolute()))
+        found |= self._changes_to_base_images()
         found |= self._modules_named(imported - provided)  # they may be installed from the checkout
         found |= {path for path in self._relevant if named and Path(path).name in mentioned and self._is_outside_builds(path)}
-        if has_same_builds and self._may_run_other_code(named):
+        generated = [Path(path) for path in named if git_output(self._root, "check-ignore", "--", path, f"{path}/")]
+        outputs = [Path(binary.path) for binary in self._recipe.varied if binary.build]
+        reads_output = any(
+            one.is_relative_to(path) or (one.parent.parts and path.is_relative_to(one.parent)) or path.is_relative_to(one)
+            for path in generated
+            for one in outputs
+        )
+        if reads_output or (has_same_builds and (generated or self._may_run_other_code(named))):  # any source may affect them
             found |= self._relevant
         for path in self._with_included_files(named):
             found |= self._changed & {path} | self._changes_at(path)
+        return found
+
+    def _changes_to_base_images(self) -> set[str]:
+        """Return the changes to other Dockerfiles and to what they copy, if an image is based on one that was built locally."""
+        if not self._recipe.sources.has_local_base_image:
+            return set()
+        listed = git_output(self._root, "ls-files", "-z", "--", "*[Dd]ockerfile*", "*Containerfile*").split("\0")
+        found = set[str]()
+        for dockerfile in set(filter(None, listed)).difference(self._inside(self._recipe.sources.dockerfiles)):
+            lines = re.findall(r"(?im)^\s*(?:COPY|ADD)\s+(.*)\s\S", _read_text(self._root / dockerfile).replace("\\\n", " "))
+            words, folder = re.findall(r"[\w./*-]+", " ".join(lines)), Path(dockerfile).parent
+            paths = {
+                os.path.normpath(folder / word if (self._root / folder / word).exists() or "*" in word else word)
+                for word in words
+            }
+            found |= {
+                one
+                for one in self._relevant
+                for path in (dockerfile, *paths)
+                if fnmatchcase(one, path) or Path(one).is_relative_to(path)
+            }
         return found
 
     def _is_outside_builds(self, path: str) -> bool:

@@ -100,6 +100,8 @@ class ProjectSources:
     built_members: Sequence[str] = ()
     inputs: Sequence[Path] = ()
     member_mounts: Sequence[Path] = ()
+    has_local_base_image: bool = False
+    """Whether an image is based on one that neither a registry nor the project's own build supplies."""
 
 
 class Driver:

@@ -8,9 +8,9 @@ from itertools import product
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
+from meshkit_chaos.environments.kinds.compose.built_images import base_images, is_other_base_image, with_named_images
 from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.engine_client import GONE_OR_BUSY, DockerEngine
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_isolation import map_members_to_services
 from meshkit_chaos.environments.kinds.driver import ProjectSources
@@ -69,7 +69,25 @@ async def build_relocated_images(
         build.update({key: relocate(build[key]) for key in ("context", "dockerfile") if key in build})
         others = build.get("additional_contexts") or {}
         others.update({name: relocate(path) for name, path in others.items()})
-    model = with_named_images(model, model["name"])
+    # A base image must be built under the user's own name, which then gets its earlier image back.
+    earlier = {name: await engine.get(f"/images/{name}/json") for name in base_images(model, model["name"])}
+    try:
+        return await _build_and_keep(project, engine, with_named_images(model, model["name"]))
+    finally:
+        for name, image in earlier.items():
+            if image is None:
+                await engine.request("DELETE", f"/images/{name}", allow=GONE_OR_BUSY)
+            else:
+                await engine.request("POST", f"/images/{image['Id']}/tag", repo=name)
+
+
+async def has_local_base_image(engine: DockerEngine, model: ComposeModel) -> bool:
+    """Return whether a build starts from an image that was made on this Engine in some other way."""
+    local = (one for one in await engine.get("/images/json") if not one.get("RepoDigests"))
+    return any(is_other_base_image(model, tag) for one in local for tag in one.get("RepoTags") or ())
+
+
+async def _build_and_keep(project: ComposeProject, engine: DockerEngine, model: ComposeModel) -> dict[str, str]:
     await project.build(model)
     built, kept = _built_images(model), {}
     for image in set(built.values()):
