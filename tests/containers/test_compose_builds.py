@@ -46,3 +46,17 @@ def test_compare_runs_the_image_of_each_commit(tmp_path: Path) -> None:
     assert project.result("compare", "HEAD~1", "HEAD", "crash")["differences"] == []
     project.commit("Change a setting", {"conf/a": "2"})
     assert "conf/a" in " ".join(project.result("compare", "HEAD~1", "HEAD", "crash", code=2)["notes"])
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("service", ["", "base: {build: lib, image: team-base, scale: 0}"])
+def test_a_changed_base_image_gets_no_all_clear_and_keeps_its_tag(tmp_path: Path, service: str) -> None:
+    """The base is built by hand, or by another service."""
+    write_project(tmp_path / "files", TWO_MEMBER_MESH, f"services: {{node: {{build: app}}, {service}}}")
+    files = {"lib/Dockerfile": "FROM local/busybox\nCOPY tuning /", "lib/tuning": "1", "app/Dockerfile": "FROM team-base"}
+    project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files)
+    project.commit("Tune", {"lib/tuning": "2"})
+    own = run_checked("docker", "build", "--quiet", "--tag=team-base", project.folder / "lib")
+    notes = project.result("compare", "good", "HEAD", "crash", "--for=0s", code=2)["notes"]
+    assert ("lib/tuning are not compared" in str(notes)) == (not service), notes
+    assert run_checked("docker", "inspect", "--format={{.Id}}", "team-base") == own

@@ -12,6 +12,8 @@ import pytest
 
 from meshkit_chaos.environments.kinds.process import loop_mounted_disk as disks
 from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder
+from meshkit_chaos.environments.kinds.process.member_impairments.file_damage import damage_file
+from meshkit_chaos.faults.member_impairment_types import FileDamage
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(disks.disks_unavailable_reason()), reason="needs loop devices")]
 KILLED_AT_STEP = """
@@ -103,3 +105,14 @@ def test_nothing_is_left_after_sigkill_at_any_step(tmp_path, every):
         if code != -9:
             assert (code, step > 40) == (0, True)
             return
+
+
+@pytest.mark.parametrize("damage", ["delete", "truncate", "flip-bits"])
+def test_damage_to_one_file_lasts_without_syncing_the_others(disk, damage):
+    """Otherwise `corrupt-file` would hide a missing fsync from a later `power-loss`."""
+    (disk / "pid").write_bytes(b"1234")
+    disks.sync_disk(disk)
+    (disk / "log").write_bytes(b"unsynced")
+    assert damage_file(disk, FileDamage(path="pid", damage=damage))[0]
+    disks.discard_unsynced(disk)
+    assert not {file.read_bytes() for file in disk.iterdir() if file.is_file()} & {b"1234", b"unsynced"}

@@ -11,6 +11,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path, PurePosixPath
 from typing import Final
 
+from meshkit_chaos.environments.kinds.process.loop_mounted_disk import sync_own_change
 from meshkit_chaos.environments.kinds.process.member_impairments.symlink_safe_file_access import MemberFolder
 from meshkit_chaos.faults.member_impairment_types import FileDamage
 from meshkit_chaos.text_formatting import format_count
@@ -59,6 +60,7 @@ def _damage(folder: Path, path: str, request: FileDamage, generator: random.Rand
     with MemberFolder(folder).open_parent(path) as (parent, name):
         if request.damage == "delete":
             os.unlink(name, dir_fd=parent)
+            sync_own_change(folder, parent)
             return f"deleted {path!r}"
         file = os.open(name, os.O_RDWR | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=parent)
     try:
@@ -69,10 +71,12 @@ def _damage(folder: Path, path: str, request: FileDamage, generator: random.Rand
             return ""
         if request.damage == "truncate":
             os.ftruncate(file, generator.randrange(used))
+            sync_own_change(folder, file)
             return f"truncated {path!r} from {status.st_size} to {format_count(os.fstat(file).st_size, 'byte')}"
         bits = [divmod(one, 8) for one in sorted(generator.sample(range(used * 8), min(request.bits, used * 8)))]
         for offset, bit in bits:
             os.pwrite(file, bytes([os.pread(file, 1, offset)[0] ^ 1 << bit]), offset)
+        sync_own_change(folder, file)
         return f"flipped {format_count(len(bits), 'bit')} in {path!r}, at byte {_format_some([at for at, _ in bits])}"
     finally:
         os.close(file)

@@ -6,7 +6,7 @@ import asyncio
 import hashlib
 from pathlib import Path
 
-from meshkit_chaos.environments.kinds.process.loop_mounted_disk import discard_unsynced, sync_disk
+from meshkit_chaos.environments.kinds.process.loop_mounted_disk import discard_unsynced
 from meshkit_chaos.environments.kinds.process.member_impairments.file_damage import damage_file, list_own_files
 from meshkit_chaos.environments.kinds.process.member_impairments.full_disk import FILLER_FILE
 from meshkit_chaos.environments.process_lookup_by_marker import log_name
@@ -60,7 +60,6 @@ def _apply(call: Impose, spec: MemberSpec, evidence: Path) -> str:
 def _damage(spec: MemberSpec, request: FileDamage) -> Reading:
     spared = (FILLER_FILE if spec.disk else log_name(spec.name),)
     damaged, outcome = damage_file(Path(spec.folder), request, spared=spared)
-    sync_disk(Path(spec.folder))
     return Reading(lever="damage-file", figures={Figure.FILES_DAMAGED.value: float(damaged)}, outcome=outcome)
 
 
