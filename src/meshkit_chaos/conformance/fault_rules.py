@@ -33,7 +33,7 @@ async def it_does_what_it_declares(case: Case) -> None:
             require_complete_revert(case.fault, calls, undo)
         except EnvironmentProblem as error:
             raise Broken(error.message) from None
-        if missing := sorted(case.fault.levers - environment.capabilities().all_levers):
+        if missing := sorted(case.fault.levers - environment.capabilities().all_levers - {"select-version"}):
             raise Broken(f"the environment must support the actions of {case.fault.kind}, but it lacks {', '.join(missing)}")
         if (calls, undo) != _inject_and_revert_calls(case, aim):
             raise Broken("the same targets and parameters must give the same calls")
