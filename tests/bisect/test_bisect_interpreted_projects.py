@@ -65,6 +65,7 @@ def untrack_chaos_directory(project: MadeUpRepository) -> None:
             {RULES: BROKEN},
             RULES,
         ),
+        (mesh(app="path: out, build: [sh, a.sh]") | {"chaos/a.sh": "cp -r 'CHECKOUT/app' out"}, {RULES: BROKEN}, RULES),
         ({"a": ""}, {"requirements.txt": "raft==2"}, "requirements.txt"),
         ({RULES: "from app.more import RECOVERS"}, {"app/more.py": BROKEN}, "app/more.py"),
         ({"a": ""}, mesh(more="env: {FAST: '1'}"), "starts the members"),
@@ -160,9 +161,10 @@ def test_editable_install_must_not_replace_the_build(project: MadeUpRepository, 
     assert ("not compared" not in str(compare_last_commit(code=2)["notes"])) is is_compared
 
 
-def test_absolute_link_into_the_checkout_gets_no_all_clear(project: MadeUpRepository) -> None:
+@pytest.mark.parametrize("absolute", [True, False])
+def test_link_into_the_checkout_gets_no_all_clear(project: MadeUpRepository, absolute: bool) -> None:
     """Both builds have the same link, but not its target."""
-    Path("app/tuning.ini").symlink_to(project.folder / "tuning.ini")
+    Path("app/tuning.ini").symlink_to(project.folder / "tuning.ini" if absolute else "../../a project/tuning.ini")
     project.git("add", "app")
     project.commit("Link", {"tuning.ini": "1"})
     project.commit("Change", {"tuning.ini": "2"})

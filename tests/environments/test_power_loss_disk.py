@@ -1,5 +1,6 @@
 """Tests of what a real loop-mounted disk keeps in a power loss, and of its removal after a crash."""
 
+import asyncio
 import os
 import subprocess
 import sys
@@ -13,7 +14,12 @@ import pytest
 from meshkit_chaos.environments.kinds.process import loop_mounted_disk as disks
 from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder
 from meshkit_chaos.environments.kinds.process.member_impairments.file_damage import damage_file
-from meshkit_chaos.faults.member_impairment_types import FileDamage
+from meshkit_chaos.environments.kinds.process.member_impairments.stored_data_faults import StoredDataFaults
+from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.faults import Impose
+from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import FileDamage, PowerLoss
+from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(disks.disks_unavailable_reason()), reason="needs loop devices")]
 KILLED_AT_STEP = """
@@ -116,3 +122,13 @@ def test_damage_to_one_file_lasts_without_syncing_the_others(disk, damage):
     assert damage_file(disk, FileDamage(path="pid", damage=damage))[0]
     disks.discard_unsynced(disk)
     assert not {file.read_bytes() for file in disk.iterdir() if file.is_file()} & {b"1234", b"unsynced"}
+
+
+def test_damage_to_a_deployed_file_is_not_taken_for_the_members_own_write(disk, tmp_path):
+    """A member that keeps its data elsewhere must not pass a power loss."""
+    (disk / "conf").write_text("a=1")
+    spec = MemberSpec(name="m", argv=(), env={}, folder=str(disk), log="", values={}, files={"conf": "a=1"}, disk=2**24)
+    faults = StoredDataFaults(tmp_path / "evidence")
+    for layer, condition in (("damage", FileDamage(path="conf", damage="flip-bits")), ("loss", PowerLoss())):
+        asyncio.run(faults.change(Impose(member="m", condition=condition, layer=layer, lasting=Duration(0)), spec))
+    assert faults.seen("m")["loss"].measured[Figure.FILES_WRITTEN] == 0

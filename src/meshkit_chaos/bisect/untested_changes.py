@@ -43,7 +43,8 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
     if files:
         sentences.append(
             f"Changes to {format_list(map(one_line, sorted(files)))} are not compared, because the members may read these "
-            "files from outside a build. List the directory under `binaries`, and use it only as ${binary.NAME}."
+            "files from outside a build. List their directory under `binaries` and use it only as ${binary.NAME}, or use "
+            "`meshkit-chaos run` on each commit."
         )
     if documents and _launch_settings(runner, first) != _launch_settings(runner, new):
         sentences.append(

@@ -11,12 +11,13 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.commit_builds.borrowed_files import find_build_scripts
 from meshkit_chaos.commit_builds.build_cache import BuildCache
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.editable_installs import find_editable_sources
 from meshkit_chaos.git import git_output
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables, launch_texts
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ProgramDescription
+from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription, ProgramDescription
 
 _DIRECTORY: Final = "${environment.dir}"
 _CODE_SUFFIXES: Final = (".py", ".js", ".mjs", ".cjs", ".ts", ".rb", ".pl", ".php", ".lua", ".sh", ".bash", ".jar", ".dll")
@@ -85,8 +86,8 @@ class InputFinder:
                 named.update(self._checkout_paths_in(text))
                 imported.update(_imported_names(text) if has_same_builds or not binary.build else ())
                 mentioned.update(re.findall(r"/([\w.-]+)", text) if text.startswith("#!") else ())
-        links = (file for one in self._recipe.varied for file in Path(built[one.name].path).rglob("*") if file.is_symlink())
-        named.update(self._inside(link.readlink() for link in links if link.readlink().is_absolute()))
+        for binary in self._recipe.varied:
+            named.update(self._paths_left_in_checkout(binary, Path(built[binary.name].path)))
         found |= self._changes_to_base_images()
         found |= self._modules_named(imported - provided)  # they may be installed from the checkout
         found |= {path for path in self._relevant if named and Path(path).name in mentioned and self._is_outside_builds(path)}
@@ -102,6 +103,15 @@ class InputFinder:
         for path in self._with_included_files(named):
             found |= self._changed & {path} | self._changes_at(path)
         return found
+
+    def _paths_left_in_checkout(self, binary: BinaryDescription, copy: Path) -> Iterator[str]:
+        """Yield the paths that a build takes from the user's checkout instead of its commit, by its command or by links."""
+        scripts = (Path(self._recipe.files_root, path) for path in find_build_scripts(binary, Path(self._recipe.files_root)))
+        for text in (*binary.build[1:], *map(_read_text, scripts), *(os.environ.get(name, "") for name in binary.pass_on)):
+            yield from self._checkout_paths_in(text)
+        for link in copy.rglob("*"):
+            if link.is_symlink() and (link.readlink().is_absolute() or not link.exists()):
+                yield from self._inside([self._root / binary.path / link.parent.relative_to(copy) / link.readlink()])
 
     def _changes_to_base_images(self) -> set[str]:
         """Return the changes to other Dockerfiles and to what they copy, if an image is based on one that was built locally."""

@@ -50,7 +50,12 @@ def _apply(call: Impose, spec: MemberSpec, evidence: Path) -> str:
     """Apply a fault and save its evidence. Return the error, or an empty string."""
     try:
         evidence.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        reading = _damage(spec, call.condition) if isinstance(call.condition, FileDamage) else _lose_power(spec)
+        damaged = evidence.parent.with_suffix(".damaged")
+        if isinstance(call.condition, FileDamage):
+            damaged.touch()
+            reading = _damage(spec, call.condition)
+        else:
+            reading = _lose_power(spec, was_damaged=damaged.exists())
         evidence.write_bytes(encode((call.layer, reading)))
     except OSError as error:
         return str(error)
@@ -63,9 +68,11 @@ def _damage(spec: MemberSpec, request: FileDamage) -> Reading:
     return Reading(lever="damage-file", figures={Figure.FILES_DAMAGED.value: float(damaged)}, outcome=outcome)
 
 
-def _lose_power(spec: MemberSpec) -> Reading:
+def _lose_power(spec: MemberSpec, *, was_damaged: bool) -> Reading:
     folder = Path(spec.folder)
-    written = sum(not _is_deployed_file(spec, path, status.st_size) for path, status in list_own_files(folder).items())
+    # After `corrupt-file`, a changed deployed file does not show that the member wrote to it.
+    files = {path: status for path, status in list_own_files(folder).items() if not (was_damaged and path in spec.files)}
+    written = sum(not _is_deployed_file(spec, path, status.st_size) for path, status in files.items())
     synced, unsynced = discard_unsynced(folder)
     figures = {Figure.SYNCED_MARKER: synced, Figure.UNSYNCED_MARKER: unsynced, Figure.FILES_WRITTEN: written}
     return Reading.of("discard-unsynced", {name: float(value) for name, value in figures.items()})
