@@ -193,3 +193,31 @@ def test_script_that_was_edited_and_then_moved_gets_no_all_clear(project: MadeUp
     project.commit("Move it", mesh(app="path: ../out, folder: .., build: [sh, build.sh]"))
     assert run(["compare", old, "HEAD", *FILE, "--allow-commands"]) == 2
     assert "build.sh are not compared" in Path("chaos-compare/compare.json").read_text()
+
+
+@pytest.mark.parametrize("replaced", ["Makefile", "tools/build.sh", "docker-compose.yml", "conf/limits.json"])
+def test_file_that_newer_files_replace_gets_no_all_clear(project: MadeUpRepository, replaced: str) -> None:
+    """The old commit is built and started with the newer files, so the replacement itself is not tested."""
+    untrack_chaos_directory(project)
+    project.commit("Set up", {replaced: "1"})
+    project.git("rm", replaced)
+    project.git("add", "chaos")
+    project.commit("Replace it", {"chaos/limits.json": "2"})
+    assert f"{replaced} are not compared" in str(compare_last_commit(code=2)["notes"])
+
+
+def test_program_on_the_path_gets_no_all_clear(project: MadeUpRepository, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Members and builds inherit PATH, which may lead into the checkout."""
+    monkeypatch.setenv("PATH", str(project.folder / "bin"), prepend=":")
+    project.commit("Change a wrapper", {"bin/wrapper": "1"})
+    assert "bin/wrapper are not compared" in str(compare_last_commit(code=2)["notes"])
+
+
+def test_file_that_was_added_before_the_environment_file_is_a_change(project: MadeUpRepository) -> None:
+    """Only the files of the same commit belong to the test."""
+    untrack_chaos_directory(project)
+    project.commit("Override a setting", {"conf/override.ini": "1"})
+    project.git("add", "chaos")
+    project.commit("Add chaos tests", reading("/../conf"))
+    assert run(["compare", "good", "HEAD", *FILE]) == 2
+    assert "override.ini are not compared" in Path("chaos-compare/compare.json").read_text()

@@ -297,4 +297,7 @@ def test_a_changed_wire_format_passes_every_scenario_of_one_version(place, topic
     """Only the upgrade can find such a change."""
     release_stand_in(place, "WIRE_FORMAT = 2")
     verdicts = dict(run_pack(place, f"--file=chaos-scenarios{topic}.yaml"))
+    for _ in range(2):  # a busy machine leaves gaps in the samples
+        if undecided := [name for name, verdict in verdicts.items() if verdict == "inconclusive"]:
+            verdicts.update(run_pack(place, *undecided, f"--file=chaos-scenarios{topic}.yaml"))
     assert set(verdicts.values()) == {"pass"}, verdicts

@@ -14,7 +14,7 @@ from meshkit_chaos.bisect.commit_run_results import InjectionPoint, never_starts
 from meshkit_chaos.bisect.paired_build_statistics import MAX_PAIRS, TrialPair, default_pair_count, find_differences
 from meshkit_chaos.bisect.result_json_types import CompareResult
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, describe_trial, open_commit_runner
-from meshkit_chaos.bisect.untested_changes import describe_untested_changes
+from meshkit_chaos.bisect.untested_changes import describe_unreferenced_changes, describe_untested_changes
 from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.clock import SystemClock
@@ -144,6 +144,7 @@ def _compare_builds(
     if head.identity == base.identity:
         if untested:
             return _unfinished_result(comparison, "Both commits produce identical builds, so nothing was run.", *notes)
+        notes += tuple(describe_unreferenced_changes(runner, comparison.base, comparison.head))
         return nothing_to_run("both commits produce identical binaries")
     for note in untested:
         logger.warning(f"warning: {note}")

@@ -7,6 +7,7 @@ has no effect on the runs, and neither command may then report that the commits 
 from __future__ import annotations
 
 import re
+from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.bisect.single_commit_runner import CommitRunner
@@ -25,6 +26,9 @@ from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
 from meshkit_chaos.text_formatting import format_list
 
+_BUILD_OR_SETTINGS: Final = re.compile(
+    r"(?i)(.*/)?(.*(make|docker|container|just)file.*|(build|pack|setup)[^/]*|.*\.(sh|bash|mk|ya?ml|toml|conf|ini|env))"
+)
 _DEPENDENCY_LISTS: Final = re.compile(
     r"(.*/)?(requirements\.txt|(uv|poetry|Pipfile|yarn|Gemfile)\.lock|(package|pnpm)-lock\.\w+)"
 )
@@ -64,15 +68,37 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             f"Changes to {format_list(map(one_line, lists))} are not compared, because all runs use the packages on this "
             "machine. To test them, install the packages into the build with a `build` command."
         )
-    edited = changed.intersection(before.borrowed if first != old else ())
-    edited |= {path for path in before.borrowed if runner.builds.repository.was_edited(path, old, new)}
+    edited = {path for path in before.borrowed if runner.builds.repository.was_edited(path, old, new)}
+    if before.borrowed or first != old or not recipe.document:
+        edited |= _find_superseded_files(runner, old, new, has_same_builds=before.identity == after.identity)
     edited -= {*map(str, runner.documents), *files}
     if names := format_list(one_line(path) for path in sorted(edited) if not NOT_READ.fullmatch(path)):
         sentences.append(
-            f"Changes to {names} are not compared, because {old.short} was built with the newest version. To test them, "
+            f"Changes to {names} are not compared, because {old.short} was built and started with newer files. To test them, "
             "start from a commit that has these files, or use `meshkit-chaos run` on each commit."
         )
     return sentences
+
+
+def _find_superseded_files(runner: CommitRunner, old: Commit, new: Commit, *, has_same_builds: bool) -> set[str]:
+    """Return the changed files that may have built or configured a commit which now uses those of a newer commit."""
+    repository, recipe = runner.builds.repository, runner.builds.recipe
+    added = {
+        Path(path).name for path in (*repository.differing_paths(old, new, only="A"), *runner.builds.known[old.id].borrowed)
+    }
+    sources = [binary.path for binary in recipe.varied if not binary.build]
+    replaced = repository.lost_paths(old, new, only="D")
+    found = {path for path in replaced if Path(path).name in added and not any(map(Path(path).is_relative_to, sources))}
+    # If the builds are equal, an edited script cannot have been used.
+    candidates = repository.lost_paths(old, new, only="DM") if has_same_builds else replaced
+    return found.union(filter(_BUILD_OR_SETTINGS.fullmatch, candidates))
+
+
+def describe_unreferenced_changes(runner: CommitRunner, old: Commit, new: Commit) -> list[str]:
+    """Return the assumption on which the all-clear for two equal builds rests, if any file changed that could matter."""
+    changed = sorted(path for path in list_changes(runner.builds, old, new)[0] if not NOT_READ.fullmatch(path))
+    names = format_list(map(one_line, changed))
+    return [f"This assumes that members do not read {names} from your checkout."] if changed else []
 
 
 def _launch_settings(runner: CommitRunner, commit: Commit) -> object:

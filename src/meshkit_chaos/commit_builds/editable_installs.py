@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
+from meshkit_chaos.commit_builds.borrowed_files import find_build_scripts
 from meshkit_chaos.commit_builds.build_cache import BuildRecipe
 from meshkit_chaos.scenario.binary_references import BINARY_TEMPLATE, expand_variables
 
@@ -19,6 +20,7 @@ def find_editable_sources(recipe: BuildRecipe, root: Path) -> Iterator[Path]:
     def in_checkout(text: str) -> Path:
         return Path(os.path.normpath(BINARY_TEMPLATE.sub(lambda found: sources.get(found[1], ""), text)))
 
+    yield from _find_sources_of_build_tools(recipe, root)
     for member in recipe.environment.members:
         words = [expand_variables(recipe.environment, word) for word in member.command]
         python = next((word for word in words if re.fullmatch(r"python[\d.]*", Path(word).name)), "")
@@ -31,6 +33,19 @@ def find_editable_sources(recipe: BuildRecipe, root: Path) -> Iterator[Path]:
                 is_module = (path / "__init__.py").exists() or not path.is_dir()
                 if (path.parent if is_module else path) not in searched:
                     yield path.relative_to(root)
+
+
+def _find_sources_of_build_tools(recipe: BuildRecipe, root: Path) -> Iterator[Path]:
+    """Yield the packages in the checkout that a build command or script imports, or runs with ``python -m``."""
+    texts = [" ".join(binary.build) for binary in recipe.varied]
+    scripts = (
+        Path(recipe.files_root, path) for one in recipe.varied for path in find_build_scripts(one, Path(recipe.files_root))
+    )
+    texts += (script.read_text("utf-8", "replace") for script in scripts)
+    names = set(re.findall(r"(?:\bimport|\bfrom|\s-m)\s+(\w+)", "\n".join(texts)))
+    if names and (program := shutil.which("python3")):
+        for path in _installed_paths(Path(program).parent.parent, root):
+            yield from ((path if path.name == name else path / name).relative_to(root) for name in names)
 
 
 def _installed_paths(prefix: Path, root: Path) -> Iterator[Path]:

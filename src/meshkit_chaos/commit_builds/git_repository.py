@@ -94,6 +94,11 @@ class SourceRepository:
         options = ("-r", "-z", "--name-only", "--find-renames" if "R" in only else "--no-renames", f"--diff-filter={only}")
         return self._git_output("diff-tree", *options, "--ignore-submodules=none", old.id, new.id, "--").split("\0")[:-1]
 
+    def lost_paths(self, old: Commit, new: Commit, *, only: str) -> list[str]:
+        """Return the paths that were deleted (D) or modified (M) between two commits. An unchanged move does not count."""
+        options = ("-r", "-z", "--name-only", "--find-renames=100%", f"--diff-filter={only}")
+        return self._git_output("diff-tree", *options, old.id, new.id, "--").split("\0")[:-1]
+
     def was_edited(self, path: str, old: Commit, new: Commit) -> bool:
         """Return whether a file's content changed between two commits after it was added, even under another name."""
         options = ("--follow", "--format=", "--name-status", f"{old.id}..{new.id}")

@@ -37,7 +37,8 @@ def list_changes(builds: BuildCache, old: Commit, new: Commit) -> tuple[set[str]
     if recipe.document and not repository.tracked_path(repository.root / recipe.document, old):
         # The files that came with the environment file belong to the test. Only later edits to them are changes.
         first = next(iter(repository.commits_touching(old, new, [Path(recipe.document)])), new)
-        changed -= set(repository.differing_paths(old, first, only="A"))
+        earlier = repository.differing_paths(old, repository.commit(first.parents[0])) if first.parents else []
+        changed -= set(repository.differing_paths(old, first, only="A")).difference(earlier)
         changed |= set(repository.differing_paths(first, new))
     return changed, first
 
@@ -150,6 +151,8 @@ class InputFinder:
         words = (expand_variables(environment, word) for program in programs for word in program.command[:1])
         yield from self._inside(Path(word) for word in words if "/" in word and "${" not in word)
         yield from self._inside(self._inputs)
+        searched = self._inside(Path(one) for one in os.get_exec_path() if one.startswith("/"))  # members and builds inherit it
+        yield from (path for path in searched if git_output(self._root, "ls-files", "--", path))
 
     def _checkout_paths_in(self, text: str) -> Iterator[str]:
         return self._inside(map(Path, re.findall(re.escape(str(self._root)) + _PATH_END, text)))

@@ -8,8 +8,10 @@ from typing import Final
 _LINES: Final = 10
 _LINE_LENGTH: Final = 300
 _SEARCHED_BYTES: Final = 32_000
-_CRASH: Final = re.compile(r'^(panic: |fatal error: |Unhandled exception|Exception in thread )|"level":"(fatal|panic)"')
-"""The line in which Go, .NET or Java reports the cause of a crash."""
+_CRASH: Final = re.compile(
+    r'^(panic: |fatal error: |\w*Error: Cannot find |Unhandled exception|Exception in thread )|"level":"(fatal|panic)"'
+)
+"""The line in which Go, .NET, Java or Node reports the cause of a crash."""
 
 
 def output_tail(output: bytes) -> str:

@@ -140,6 +140,8 @@ class ComposeProject:
         """
         with self._variables() as (variables, files):
             env = variables | self._engine | {MARKER_VARIABLE: self._marker}
+            if command[0] == "build":  # in parallel, services with the same content get different image ids by chance
+                env.setdefault("COMPOSE_PARALLEL_LIMIT", "1")
             self._program = self._program or await find_compose(env)
             argv = (*self._program, "--ansi=never", *(f"--env-file={file}" for file in files), *options, *command)
             hint = _UP_HINT if command[0] == "up" else ""
