@@ -66,6 +66,8 @@ def untrack_chaos_directory(project: MadeUpRepository) -> None:
             RULES,
         ),
         (mesh(app="path: out, build: [sh, a.sh]") | {"chaos/a.sh": "cp -r 'CHECKOUT/app' out"}, {RULES: BROKEN}, RULES),
+        ({"a": ""}, {"requirements/base.txt": "raft==2"}, "base.txt"),
+        ({"a": ""}, {"pyproject.toml": "[project]\ndependencies = ['raft==2']"}, "pyproject.toml"),
         ({"a": ""}, {"requirements.txt": "raft==2"}, "requirements.txt"),
         ({RULES: "from app.more import RECOVERS"}, {"app/more.py": BROKEN}, "app/more.py"),
         ({"a": ""}, mesh(more="env: {FAST: '1'}"), "starts the members"),
@@ -192,7 +194,7 @@ def test_script_that_was_edited_and_then_moved_gets_no_all_clear(project: MadeUp
     project.git("add", "chaos")
     project.commit("Move it", mesh(app="path: ../out, folder: .., build: [sh, build.sh]"))
     assert run(["compare", old, "HEAD", *FILE, "--allow-commands"]) == 2
-    assert "build.sh are not compared" in Path("chaos-compare/compare.json").read_text()
+    assert "build.sh, pack.sh are not compared" in Path("chaos-compare/compare.json").read_text()
 
 
 @pytest.mark.parametrize("replaced", ["Makefile", "tools/build.sh", "docker-compose.yml", "conf/limits.json"])
@@ -221,3 +223,10 @@ def test_file_that_was_added_before_the_environment_file_is_a_change(project: Ma
     project.commit("Add chaos tests", reading("/../conf"))
     assert run(["compare", "good", "HEAD", *FILE]) == 2
     assert "override.ini are not compared" in Path("chaos-compare/compare.json").read_text()
+
+
+def test_switch_to_another_environment_file_gets_no_all_clear(project: MadeUpRepository) -> None:
+    """Neither environment file changes, but the members start differently."""
+    project.commit("Add an environment", {"chaos/fast.yaml": MESH + "env: {FAST: '1'}"})
+    project.edit("Use it", "chaos/chaos-scenarios.yaml", "mesh.yaml", "fast.yaml")
+    assert "starts the members" in str(compare_last_commit(code=2)["notes"])

@@ -106,7 +106,12 @@ class Bisection:
             bad=commits[self.history.bad],
             commits=len(commits) - 1,
             outcome=state.outcome,
-            sentence=describe_outcome(search, state),
+            sentence=describe_outcome(search, state)
+            + (
+                ", unless the cause is a change that was not compared"
+                if untested and state.outcome in ("found", "one-of")
+                else ""
+            ),
             suspects=tuple(commits[one] for one in iter_positions(state.suspects.commits if state.suspects else 0)),
             certainty=state.suspects.certainty if state.suspects else None,
             steps=tuple(commits[one] for step in state.steps for one in iter_positions(step.commits)),

@@ -6,7 +6,10 @@ has no effect on the runs, and neither command may then report that the commits 
 
 from __future__ import annotations
 
+import json
 import re
+import tomllib
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -21,7 +24,8 @@ from meshkit_chaos.commit_builds.outside_inputs import (
 )
 from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.gate.system_inputs import system_settings
-from meshkit_chaos.input_files import load_environment_if_valid
+from meshkit_chaos.git import git_output
+from meshkit_chaos.input_files import load_environment_if_valid, named_environment_file, read_document
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
 from meshkit_chaos.text_formatting import format_list
@@ -30,7 +34,7 @@ _BUILD_OR_SETTINGS: Final = re.compile(
     r"(?i)(.*/)?(.*(make|docker|container|just)file.*|(build|pack|setup)[^/]*|.*\.(sh|bash|mk|ya?ml|toml|conf|ini|env))"
 )
 _DEPENDENCY_LISTS: Final = re.compile(
-    r"(.*/)?(requirements\.txt|(uv|poetry|Pipfile|yarn|Gemfile)\.lock|(package|pnpm)-lock\.\w+)"
+    r"(.*/)?((requirements|constraints)([-_/](?!dev|test|doc|lint)[\w.-]+)?\.txt|pyproject\.toml|package\.json|(uv|poetry|Pipfile|yarn|Gemfile)\.lock|(package|pnpm)-lock\.\w+)"
 )
 
 
@@ -50,7 +54,7 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             "files from outside a build. List their directory under `binaries` and use it only as ${binary.NAME}, or use "
             "`meshkit-chaos run` on each commit."
         )
-    if documents and _launch_settings(runner, first) != _launch_settings(runner, new):
+    if documents and (_launch_settings(runner, old) or _launch_settings(runner, first)) != _launch_settings(runner, new):
         sentences.append(
             f"Changes to how {recipe.document} starts the members are not compared, because all runs use one version of that "
             "file. To test them, use `meshkit-chaos run` on each commit."
@@ -63,7 +67,9 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             "checkout (`pip install -e`). Set PYTHONPATH under `env` to the directory in ${binary.NAME} that has the package."
         )
     is_built = after.images or any(binary.build for binary in recipe.varied)
-    if not is_built and (lists := sorted(filter(_DEPENDENCY_LISTS.fullmatch, changed - files))):
+    lists = [path for path in sorted(changed - files) if _DEPENDENCY_LISTS.fullmatch(path)]
+    lists = [path for path in lists if _read_dependencies(runner, old, path) != _read_dependencies(runner, new, path)]
+    if lists and not is_built:
         sentences.append(
             f"Changes to {format_list(map(one_line, lists))} are not compared, because all runs use the packages on this "
             "machine. To test them, install the packages into the build with a `build` command."
@@ -78,6 +84,20 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             "start from a commit that has these files, or use `meshkit-chaos run` on each commit."
         )
     return sentences
+
+
+def _read_dependencies(runner: CommitRunner, commit: Commit, path: str) -> object:
+    """Return the dependencies in a project's manifest, or the whole content of any other file."""
+    text = git_output(runner.builds.repository.root, "cat-file", "blob", f"{commit.id}:{path}")
+    with suppress(ValueError, AttributeError):
+        if path.endswith("pyproject.toml"):
+            manifest = tomllib.loads(text)
+            return [
+                one.get("dependencies") for one in (manifest.get("project", {}), manifest.get("tool", {}).get("poetry", {}))
+            ]
+        if path.endswith("package.json"):
+            return json.loads(text or "{}").get("dependencies")
+    return text
 
 
 def _find_superseded_files(runner: CommitRunner, old: Commit, new: Commit, *, has_same_builds: bool) -> set[str]:
@@ -104,7 +124,10 @@ def describe_unreferenced_changes(runner: CommitRunner, old: Commit, new: Commit
 def _launch_settings(runner: CommitRunner, commit: Commit) -> object:
     """Return a value that is equal for commits whose environment files start the same programs in the same way."""
     with runner.builds.worktrees.checked_out(commit, purpose="build") as root:
-        found = load_environment_if_valid(root / runner.builds.recipe.document)
+        scenarios, named = runner.builds.repository.tracked_path(runner.options.file, commit), None
+        if scenarios and not runner.options.environment:  # that commit's scenario file may name another environment
+            named = named_environment_file(root / scenarios, read_document(root / scenarios))
+        found = load_environment_if_valid(named or root / runner.builds.recipe.document)
     if found is None:
         return None
     found = with_variables(found, {name: text for name, text in runner.options.variables.items() if name in found.vars})

@@ -119,7 +119,9 @@ class InstalledVersions:
             return structs.replace(old, binary=spec.values[IMAGE_NAME], binary_digest=spec.values[IMAGE_DIGEST])
         if (program := spec.argv[0]) not in self._program_digests:
             self._program_digests[program] = await asyncio.to_thread(_hash_program, Path(program))
-        return structs.replace(old, pid=0, binary=Path(program).name, binary_digest=self._program_digests[program])
+        digest, first = self._program_digests[program], self.spec_of(old.name, "old")
+        is_wrapper = first is not None and first.argv[0] == program and digest != old.binary_digest
+        return structs.replace(old, pid=0, binary=Path(program).name, binary_digest="" if is_wrapper else digest)
 
     async def find_upgraded_members(self) -> tuple[str, ...]:
         return self._saved.upgraded

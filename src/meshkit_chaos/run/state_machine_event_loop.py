@@ -440,8 +440,7 @@ class Engine:
         if differences and not self._state.abort:  # the restarts would hide them
             self.emit(ev.ProblemNoted(where="upgrade", message="; ".join(differences), rules_out_pass=True))
         await self._stop_measuring()
-        stored = {} if self._state.abort else await self._workloads.read_stored_values()
-        interrupted = self._executor.versions.interrupted
+        stored, interrupted = await self._workloads.read_stored_values(), self._executor.versions.interrupted
         if problems := await restore_first_version(self._environment, self._plan.environment, interrupted=interrupted):
             return (*problems, *(await compare_with_fingerprint(self._environment, self._before))[1])
         self._executor.versions.note_restored()

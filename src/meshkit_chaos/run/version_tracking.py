@@ -31,8 +31,8 @@ class VersionTracker:
         self._old: dict[str, ev.MemberUp] = {}
         self._new: dict[str, ev.MemberUp] = {}
         self._recorded: ev.VersionsIdentified | None = None
-        self._seen_as: dict[str, str] = {}
-        """The digest that was observed for each expected one. They differ if a wrapper script starts the program."""
+        self._seen_as: dict[tuple[str, str], str] = {}
+        """The digest that was observed for each old and expected one. A wrapper hides the program until it runs."""
         self._moved: dict[str, MemberState | None] = {}
         """Each member's state after its last change of version, or None if that change was not confirmed."""
 
@@ -67,7 +67,7 @@ class VersionTracker:
 
     def _new_digest(self, member: str) -> str:
         expected = self._new[member].binary_digest
-        return self._seen_as.get(expected, expected) if expected else ""
+        return self._seen_as.get((self._old[member].binary_digest, expected), expected)
 
     def _is_unchanged(self, member: str) -> bool:
         return member in self._old and self._new[member].binary_digest == self._old[member].binary_digest
@@ -102,7 +102,7 @@ class VersionTracker:
             else:
                 self._moved[member] = state
                 if call.version == "new":
-                    self._seen_as[self._new[member].binary_digest] = state.binary_digest
+                    self._seen_as[self._old[member].binary_digest, self._new[member].binary_digest] = state.binary_digest
         return problems
 
     def note_restored(self) -> None:

@@ -172,13 +172,17 @@ class _RunningWorkload:
 
     async def read_stored_values(self) -> set[Hashable]:
         """Return each key and value that any member holds, without recording the reads."""
-        client, found = self._open_client(), set[Hashable]()
+        client, found, silent = self._open_client(), set[Hashable](), set[str]()
         try:
             for key, member in product(self._keys, self._members):
+                if member in silent:
+                    continue
                 await client.prepare()
                 request = Request("read", key, None, f"{self._prefix}-final")
                 reply = await self._perform(client, 0, member, request, limit=_FINAL_READ_TIMEOUT, record=lambda _: None)
-                if reply.outcome == "ok" and reply.value is not None:
+                if reply.outcome != "ok":
+                    silent.add(member)
+                elif reply.value is not None:
                     found.update(
                         (key, hashable(one)) for one in (reply.value if isinstance(reply.value, list) else [reply.value])
                     )

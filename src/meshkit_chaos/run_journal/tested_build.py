@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 
 from meshkit_chaos.run_journal import events as ev
@@ -21,7 +22,10 @@ def describe_versions(event: ev.VersionsIdentified) -> str:
 
     def builds(members: Iterable[ev.MemberUp]) -> str:
         return " and ".join(
-            dict.fromkeys(f"{one.binary} ({one.binary_digest[:12] or 'digest not known yet'})" for one in members)
+            dict.fromkeys(
+                f"{re.sub(':[0-9a-f]{64}$', '', one.binary)} ({one.binary_digest[:12] or 'digest not known yet'})"
+                for one in members
+            )
         )
 
     pairs = list(zip(event.old, event.new, strict=True))
