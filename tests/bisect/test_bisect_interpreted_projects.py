@@ -68,6 +68,8 @@ def untrack_chaos_directory(project: MadeUpRepository) -> None:
         (mesh(app="path: out, build: [sh, a.sh]") | {"chaos/a.sh": "cp -r 'CHECKOUT/app' out"}, {RULES: BROKEN}, RULES),
         ({"a": ""}, {"requirements/base.txt": "raft==2"}, "base.txt"),
         ({"a": ""}, {"pyproject.toml": "[project]\ndependencies = ['raft==2']"}, "pyproject.toml"),
+        ({RULES: "Path(__file__).parents[1] / 'conf'"}, {"conf/a": "1"}, "conf/a"),
+        ({RULES: "join(here, '..', 'a.ini')"}, {"a.ini": "1"}, "a.ini"),
         ({"a": ""}, {"requirements.txt": "raft==2"}, "requirements.txt"),
         ({RULES: "from app.more import RECOVERS"}, {"app/more.py": BROKEN}, "app/more.py"),
         ({"a": ""}, mesh(more="env: {FAST: '1'}"), "starts the members"),

@@ -27,6 +27,8 @@ NOT_READ: Final = re.compile(
 """Documentation and this tool's own files, which count only if a setting names them exactly."""
 _PATH_END: Final = r"""[^\s,:;'"()]*"""
 _IMPORT: Final = re.compile(r"""(?m)^\s*(?:from|import)\s+(\w+)|(?:require\(|from )['"](?:\.+/)*([\w-]+)""")
+_PARENT_PATH: Final = re.compile(r"""(?:\.\./|\.\.['"]\s*[,/]\s*['"]|\.parent(?:\.parent|s\[[1-9]\])\s*/\s*['"])(\w[\w.-]*)""")
+"""Captures the first name of a path that code builds from a parent directory."""
 _MAX_TEXT_BYTES: Final = 1 << 20
 
 
@@ -76,7 +78,7 @@ class InputFinder:
         """
         named, found = set(self._named_paths()), set[str]()
         built = self._builds.with_binaries_of(self._environment, commit).binaries
-        imported, provided, mentioned = set[str](), set[str](), set[str]()
+        imported, provided, mentioned, above = set[str](), set[str](), set[str](), set[str]()
         for binary in (one for one in self._recipe.varied if one.native == "any"):
             copy = Path(built[binary.name].path)
             files = list(copy.rglob("*")) if copy.is_dir() else [copy]
@@ -86,10 +88,13 @@ class InputFinder:
             for text in (_read_text(file) for file in files if not file.is_symlink()):
                 named.update(self._checkout_paths_in(text))
                 imported.update(_imported_names(text) if has_same_builds or not binary.build else ())
+                above.update(_PARENT_PATH.findall(text) if not binary.build else ())
                 mentioned.update(re.findall(r"/([\w.-]+)", text) if text.startswith("#!") else ())
         for binary in self._recipe.varied:
             named.update(self._paths_left_in_checkout(binary, Path(built[binary.name].path)))
         found |= self._changes_to_base_images()
+        absent = {name for name in above if Path(name).stem not in provided}  # the code may silently use defaults instead
+        found |= {path for path in self._relevant if absent.intersection(Path(path).parts) and self._is_outside_builds(path)}
         found |= self._modules_named(imported - provided)  # they may be installed from the checkout
         found |= {path for path in self._relevant if named and Path(path).name in mentioned and self._is_outside_builds(path)}
         generated = [Path(path) for path in named if git_output(self._root, "check-ignore", "--", path, f"{path}/")]
