@@ -66,6 +66,7 @@ def test_the_image_of_the_last_release_is_built_from_its_tag(corner, tmp_path):
     """The newer tag has the same image as the checkout, so it is skipped. With its source mounted, no release can run."""
     corner.extra["XDG_CACHE_HOME"] = str(tmp_path / "cache")
     compose = COMPOSE.replace('image: "local/versioned:${TAG:-1}"', "build: image")
+    compose = compose.replace("services:", "services:\n  twin: {build: image, stop_grace_period: 0s}")
     write_project(tmp_path, mesh_of(TWO) + "upgrade: {from: last-release}", compose)
     git = ("git", "-C", tmp_path, "-c", "user.name=t", "-c", "user.email=t@example.com")
     for version in "12":

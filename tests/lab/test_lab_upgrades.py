@@ -156,6 +156,34 @@ def test_a_release_that_would_read_newer_files_is_not_run(place, tmp_path, file,
     assert (code, file in out + err, (tmp_path / "starts").exists()) == (2, True, False), out + err
 
 
+@nightly
+@pytest.mark.parametrize(
+    ("command", "verdict"),
+    [
+        (["env", "${var.mode}", "99"], "fail"),
+        (["sh", "-c", "exec ${var.mode} 99"], "fail"),
+        (["sh", "-c", "exec $(cat mode) 99"], "invalid"),
+    ],
+)
+def test_a_failure_behind_a_wrapper_is_credited_to_the_program(place, tmp_path, command, verdict):
+    """If the command does not name the program, the upgrade is rejected, because the gate could miss its failure."""
+    write_project(
+        tmp_path,
+        {"to": {"vars": {"mode": "/bin/false"}}},
+        ALL,
+        command=command,
+        vars={"mode": "/bin/sleep"},
+        ready={"command": ["true"]},
+    )
+    scenarios = json.loads((tmp_path / "chaos-scenarios.yaml").read_text())
+    scenarios["indicators"]["up"] = {"probe": {"command": ["true", "${member.name}"]}}
+    (tmp_path / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
+    run = place.run("trial", "--allow-commands")
+    run.ended(within=90)
+    assert run.verdict().verdict == verdict, run.said()
+    assert set(run.verdict().binaries.values()) == {digest(Path("/bin/false")) if verdict == "fail" else ""}
+
+
 def start_persistent(place: Sandbox, *steps: dict, new: str = "2") -> None:
     write_project(place.folder, {"to": OTHER}, *steps, own="1", other=new)
     code, _, err = place.command("env", "up", "web.yaml")

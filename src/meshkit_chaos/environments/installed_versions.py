@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import re
+import shutil
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
@@ -117,11 +119,19 @@ class InstalledVersions:
             return structs.replace(old, pid=0, binary_digest=digest, executable=facts)
         if IMAGE_NAME in spec.values:
             return structs.replace(old, binary=spec.values[IMAGE_NAME], binary_digest=spec.values[IMAGE_DIGEST])
-        if (program := spec.argv[0]) not in self._program_digests:
+        # A wrapper such as `env` comes first, so the program is wherever the old command names the one that is running.
+        for first, program in zip(_programs_in(self.spec_of(old.name, "old") or spec), _programs_in(spec), strict=False):
+            if await self._digest_of(first) == old.binary_digest:
+                return structs.replace(old, pid=0, binary=Path(program).name, binary_digest=await self._digest_of(program))
+        raise EnvironmentProblem(
+            f"the new version of {old.name} cannot be identified, because its command starts the program indirectly",
+            hint="list the program or its directory under `binaries`, and name the other version's path under `upgrade`",
+        )
+
+    async def _digest_of(self, program: str) -> str:
+        if program not in self._program_digests:
             self._program_digests[program] = await asyncio.to_thread(_hash_program, Path(program))
-        digest, first = self._program_digests[program], self.spec_of(old.name, "old")
-        is_wrapper = first is not None and first.argv[0] == program and digest != old.binary_digest
-        return structs.replace(old, pid=0, binary=Path(program).name, binary_digest="" if is_wrapper else digest)
+        return self._program_digests[program]
 
     async def find_upgraded_members(self) -> tuple[str, ...]:
         return self._saved.upgraded
@@ -137,6 +147,12 @@ class InstalledVersions:
         except OSError as error:
             raise EnvironmentProblem(f"{self._file} cannot be written: {error.strerror}") from error
         self._saved = saved
+
+
+def _programs_in(spec: MemberSpec) -> list[str]:
+    """Return the executables that a member's command names, also inside a shell command."""
+    words = (word for text in spec.argv for word in ([text] if shutil.which(text) else re.split(r"""[\s;'"]+""", text)))
+    return [path for word in words if (path := shutil.which(word, path=spec.env.get("PATH")))]
 
 
 def _hash_program(path: Path) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
@@ -31,8 +30,7 @@ class VersionTracker:
         self._old: dict[str, ev.MemberUp] = {}
         self._new: dict[str, ev.MemberUp] = {}
         self._recorded: ev.VersionsIdentified | None = None
-        self._seen_as: dict[tuple[str, str], str] = {}
-        """The digest that was observed for each old and expected one. A wrapper hides the program until it runs."""
+        self._unidentified: dict[str, EnvironmentProblem] = {}
         self._moved: dict[str, MemberState | None] = {}
         """Each member's state after its last change of version, or None if that change was not confirmed."""
 
@@ -57,17 +55,16 @@ class VersionTracker:
             return
         for name, old in self._old.items():
             self._new.setdefault(name, structs.replace(old, binary_digest="", executable=None))
-            with contextlib.suppress(EnvironmentProblem):
+            try:
                 self._new[name] = await self._source.member_versions.describe_new_version(old)
-        new = tuple(structs.replace(one, binary_digest=self._new_digest(name)) for name, one in self._new.items())
+                self._unidentified.pop(name, None)
+            except EnvironmentProblem as error:
+                self._unidentified[name] = error
+        new = tuple(self._new.values())
         event = ev.VersionsIdentified(old=tuple(self._old.values()), new=new, release=self._source.old_release)
         if event != self._recorded:
             self._recorded = event
             self._emit(event)
-
-    def _new_digest(self, member: str) -> str:
-        expected = self._new[member].binary_digest
-        return self._seen_as.get((self._old[member].binary_digest, expected), expected)
 
     def _is_unchanged(self, member: str) -> bool:
         return member in self._old and self._new[member].binary_digest == self._old[member].binary_digest
@@ -77,6 +74,8 @@ class VersionTracker:
         for call in self._selections(calls):
             if call.member not in self._old:
                 raise EnvironmentProblem(f"the old version of {call.member} is unknown, because it was down before the faults")
+            for member in sorted(self._targets & self._unidentified.keys()):  # a failure could not be credited to its build
+                raise self._unidentified[member]
             if all(map(self._is_unchanged, self._targets)):
                 digest = self._old[call.member].binary_digest[:12]
                 raise EnvironmentProblem(f"both versions have the same digest ({digest})", hint=_SAME_DIGEST_HINT)
@@ -99,10 +98,10 @@ class VersionTracker:
                 problems[member] = f"it runs {state.binary_digest[:12]}, which is not the old version"
             elif call.version == "new" and is_old and not self._is_unchanged(member):
                 problems[member] = f"both versions have the same digest ({state.binary_digest[:12]}); {_SAME_DIGEST_HINT}"
+            elif call.version == "new" and self._new[member].binary_digest not in {"", state.binary_digest}:
+                problems[member] = f"it runs {state.binary_digest[:12]}, which is not the new version; {_SAME_DIGEST_HINT}"
             else:
                 self._moved[member] = state
-                if call.version == "new":
-                    self._seen_as[self._old[member].binary_digest, self._new[member].binary_digest] = state.binary_digest
         return problems
 
     def note_restored(self) -> None:
