@@ -176,7 +176,7 @@ def test_a_failure_behind_a_wrapper_is_credited_to_the_program(place, tmp_path, 
         ready={"command": ["true"]},
     )
     scenarios = json.loads((tmp_path / "chaos-scenarios.yaml").read_text())
-    scenarios["indicators"]["up"] = {"probe": {"command": ["true", "${member.name}"]}}
+    scenarios["indicators"]["up"] = {"probe": {"command": ["true", "${member.name}"], "every": "200ms"}}
     (tmp_path / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
     run = place.run("trial", "--allow-commands")
     run.ended(within=90)

@@ -63,7 +63,7 @@ def write_project(folder: Path, upgrade: dict, *steps: dict, own: str = "2", oth
         "upgrade": upgrade,
     }
     trial = {"id": "trial", "title": "Trial", "owner": "team", "steps": steps, "spread": "0s", "rollback": {"within": "3s"}}
-    trial["steady_state"] = {"for": "500ms", "within": "20s", "indicators": ["up"]}
+    trial["steady_state"] = {"for": "1s", "within": "20s", "indicators": ["up"]}
     trial["objectives"] = [{"recover": "up", "within": "3s", "disturbance": "optional"}]
     up = {"probe": {"http": {"url": URL}, "timeout": "1s", "need": "all"}}
     scenarios = {"version": 1, "environment": "web.yaml", "indicators": {"up": up}, "scenarios": [trial]}
