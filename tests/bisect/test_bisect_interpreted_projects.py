@@ -70,6 +70,17 @@ def untrack_chaos_directory(project: MadeUpRepository) -> None:
         ({"a": ""}, {"pyproject.toml": "[project]\ndependencies = ['raft==2']"}, "pyproject.toml"),
         ({RULES: "Path(__file__).parents[1] / 'conf'"}, {"conf/a": "1"}, "conf/a"),
         ({RULES: "join(here, '..', 'a.ini')"}, {"a.ini": "1"}, "a.ini"),
+        (reading("/../conf/a.ini") | {"conf/a.ini": ""}, {"conf/conf.d/b.ini": "1"}, "b.ini"),
+        (mesh(app="path: out, build: [sh, -c, 'mkdir out; echo $PWD/../app > out/server.py']"), {RULES: BROKEN}, RULES),
+        (
+            mesh(
+                app="path: ../../out, build: [cp, -r, ../app, ../../out]",
+                more='  conf: {path: a, native: any}\nenv: {C: "${binary.conf}"}',
+            )
+            | {"chaos/a": "1"},
+            {RULES: BROKEN},
+            RULES,
+        ),
         ({"a": ""}, {"requirements.txt": "raft==2"}, "requirements.txt"),
         ({RULES: "from app.more import RECOVERS"}, {"app/more.py": BROKEN}, "app/more.py"),
         ({"a": ""}, mesh(more="env: {FAST: '1'}"), "starts the members"),
@@ -232,3 +243,19 @@ def test_switch_to_another_environment_file_gets_no_all_clear(project: MadeUpRep
     project.commit("Add an environment", {"chaos/fast.yaml": MESH + "env: {FAST: '1'}"})
     project.edit("Use it", "chaos/chaos-scenarios.yaml", "mesh.yaml", "fast.yaml")
     assert "starts the members" in str(compare_last_commit(code=2)["notes"])
+
+
+def test_virtual_environment_with_an_editable_install_is_no_build(project: MadeUpRepository) -> None:
+    """Its digest would stay the same when the code changes."""
+    project.commit("Install", {"app/lib/site-packages/app.pth": f"{project.folder}/src\n"})
+    assert "editable install" in str(compare_last_commit(code=2)["notes"])
+
+
+def test_start_script_that_the_old_build_borrows_gets_no_all_clear(project: MadeUpRepository) -> None:
+    """The build only copies the script, so the old commit would run newer code."""
+    untrack_chaos_directory(project)
+    project.git("add", "chaos")
+    project.commit(
+        "Add a launcher", mesh(app="path: out, build: [sh, -c, 'cp -r ../app out; cp ../start.sh out']") | {"start.sh": "1"}
+    )
+    assert "start.sh are not compared" in str(compare_last_commit(code=2)["notes"])

@@ -28,6 +28,7 @@ SCRIPT = (
 ALL = "{fault: upgrade, target: {share: 100%}, with: {pause: 0s}}"
 ONE = "{fault: upgrade, target: {names: [node-1]}}"
 BACK = "{fault: upgrade, target: {share: 100%}, with: {to: old}}"
+SETTINGS = "binaries: {conf: {path: mesh.yaml, native: any}}\nenv: {CONF: '${binary.conf}'}\n"
 RECOVERS = "{recover: answers, within: 6s, disturbance: optional}"
 
 
@@ -67,7 +68,7 @@ def test_the_image_of_the_last_release_is_built_from_its_tag(corner, tmp_path):
     corner.extra["XDG_CACHE_HOME"] = str(tmp_path / "cache")
     compose = COMPOSE.replace('image: "local/versioned:${TAG:-1}"', "build: image")
     compose = compose.replace("services:", "services:\n  twin: {build: image, stop_grace_period: 0s}")
-    write_project(tmp_path, mesh_of(TWO) + "upgrade: {from: last-release}", compose)
+    write_project(tmp_path, mesh_of(TWO) + SETTINGS + "upgrade: {from: last-release}", compose)
     git = ("git", "-C", tmp_path, "-c", "user.name=t", "-c", "user.email=t@example.com")
     for version in "12":
         write_dockerfile(tmp_path / "image", version)

@@ -64,14 +64,15 @@ def test_members_keep_their_data_and_version_through_other_faults_and_roll_back(
 
 @nightly
 def test_the_gate_credits_the_new_build_only(place, tmp_path):
-    """With `match: digest`, the old build was deployed first but has no result."""
-    write_project(tmp_path, {"from": OTHER}, ALL)
+    """With `match: digest`, the old build was deployed first but has no result. Each member uses two binaries."""
+    binaries = {"server": {"path": "server.py", "native": "any"}, "conf": {"path": "web.yaml", "native": "any"}}
+    write_project(tmp_path, {"from": OTHER}, ALL, binaries=binaries, env={"CONF": "${binary.conf}"})
     (tmp_path / "chaos-gate.yaml").write_text("{version: 1, match: digest, requirements: [{id: all, scenarios: [trial]}]}")
     commit(tmp_path)
     assert_passed(place.run("trial"))
     assert place.command("history", "import", "out")[0] == 0
     for file, opens in (("server.py", True), ("other.py", False)):
-        code, out, err = place.command("gate", "check", "--digest", file)
+        code, out, err = place.command("gate", "check", "--digest", f"web.yaml+{file}")
         assert (code == 0) == opens, out + err
 
 
@@ -176,7 +177,8 @@ def test_a_failure_behind_a_wrapper_is_credited_to_the_program(place, tmp_path, 
         ready={"command": ["true"]},
     )
     scenarios = json.loads((tmp_path / "chaos-scenarios.yaml").read_text())
-    scenarios["indicators"]["up"] = {"probe": {"command": ["true", "${member.name}"], "every": "200ms"}}
+    scenarios["indicators"]["up"] = {"probe": {"command": ["true", "${member.name}"]}}
+    scenarios["scenarios"][0]["steady_state"]["for"] = "3s"
     (tmp_path / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
     run = place.run("trial", "--allow-commands")
     run.ended(within=90)

@@ -18,6 +18,7 @@ from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.outside_inputs import (
     NOT_READ,
     InputFinder,
+    find_borrowed_output,
     find_changed_editable_sources,
     list_changes,
     system_programs,
@@ -75,6 +76,8 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             "machine. To test them, install the packages into the build with a `build` command."
         )
     edited = {path for path in before.borrowed if runner.builds.repository.was_edited(path, old, new)}
+    edited |= changed.intersection(before.borrowed) if before.identity == after.identity else set()
+    edited |= find_borrowed_output(runner.builds, old)
     if before.borrowed or first != old or not recipe.document:
         edited |= _find_superseded_files(runner, old, new, has_same_builds=before.identity == after.identity)
     edited -= {*map(str, runner.documents), *files}

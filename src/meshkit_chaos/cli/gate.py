@@ -133,7 +133,9 @@ def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
     members: dict[str, str] = {}
     files: list[str] = []
     for digest in digests:
-        if digest and (Path(digest).is_file() or Path(digest).is_dir()):
+        if any(
+            all(one and (Path(one).is_file() or Path(one).is_dir()) for one in paths) for paths in ([digest], digest.split("+"))
+        ):
             files.append(file_sha256(Path(digest)))
         elif re.fullmatch(r"(?:sha256:)?[0-9a-fA-F]{64}", digest):
             files.append(digest.removeprefix("sha256:").lower())

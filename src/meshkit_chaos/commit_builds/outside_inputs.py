@@ -52,6 +52,15 @@ def find_changed_editable_sources(builds: BuildCache, changed: Collection[str]) 
     return sorted(str(one) for one in editable if any(path.with_suffix("").is_relative_to(one) for path in modules))
 
 
+def find_borrowed_output(builds: BuildCache, commit: Commit) -> set[str]:
+    """Return the newer scripts that ended up in a commit's build, and that members may therefore run."""
+    recipe, built = builds.recipe, builds.with_binaries_of(builds.recipe.environment, commit).binaries
+    names = {file.name for binary in recipe.varied for file in Path(built[binary.name].path).rglob("*")}
+    tests = Path(recipe.folder) if Path(recipe.folder) != builds.repository.root else None
+    borrowed = (path for path in builds.known[commit.id].borrowed if Path(path).name in names)
+    return {path for path in borrowed if not (tests and (builds.repository.root / path).is_relative_to(tests))}
+
+
 def system_programs(environment: EnvironmentDescription) -> tuple[ProgramDescription, ...]:
     """Return all programs except long-running clients, which belong to the test."""
     return (*environment.members, *environment.dependencies, *(client for client in environment.clients if client.once))
@@ -87,6 +96,8 @@ class InputFinder:
                 provided.add(binary.name)
             for text in (_read_text(file) for file in files if not file.is_symlink()):
                 named.update(self._checkout_paths_in(text))
+                if has_same_builds and str(self._builds.worktrees.scratch) in text:  # it refers to the source that built it
+                    found |= self._relevant
                 imported.update(_imported_names(text) if has_same_builds or not binary.build else ())
                 above.update(_PARENT_PATH.findall(text) if not binary.build else ())
                 mentioned.update(re.findall(r"/([\w.-]+)", text) if text.startswith("#!") else ())
@@ -98,17 +109,36 @@ class InputFinder:
         found |= self._modules_named(imported - provided)  # they may be installed from the checkout
         found |= {path for path in self._relevant if named and Path(path).name in mentioned and self._is_outside_builds(path)}
         generated = [Path(path) for path in named if git_output(self._root, "check-ignore", "--", path, f"{path}/")]
-        outputs = [Path(binary.path) for binary in self._recipe.varied if binary.build]
-        reads_output = any(
-            one.is_relative_to(path) or (one.parent.parts and path.is_relative_to(one.parent)) or path.is_relative_to(one)
-            for path in generated
-            for one in outputs
-        )
+        reads_output = self._reads_shared_output(generated)
         if reads_output or (has_same_builds and (generated or self._may_run_other_code(named))):  # any source may affect them
             found |= self._relevant
         for path in self._with_included_files(named):
-            found |= self._changed & {path} | self._changes_at(path)
+            found |= self._changed & {path} | self._changes_at(path) | self._changes_beside(path)
         return found
+
+    def _reads_shared_output(self, generated: Collection[Path]) -> bool:
+        """Return whether members use build output that all commits share: in the checkout, or outside the repository."""
+        recipe, used = self._recipe, binaries_used_by(*system_programs(self._environment))
+        outputs = [Path(binary.path) for binary in recipe.varied if binary.build]
+        folders = (Path(recipe.folder, binary.folder) for binary in recipe.fixed if binary.build and binary.name in used)
+        return any(self._inside(folders)) or any(
+            one.is_relative_to(path) or path.is_relative_to(one.parent if one.parent.parts else one)
+            for path in generated
+            for one in outputs
+        )
+
+    def _changes_beside(self, path: str) -> set[str]:
+        """Return the changes to files that a program may find from a settings file, such as those in ``conf.d``."""
+        file, folder = Path(self._recipe.files_root, path), Path(path).parent
+        is_own_folder = folder.parts and self._root / folder != Path(self._recipe.folder)
+        if not file.is_file() or file in self._recipe.sources.inputs:  # a container sees only the mounted file
+            return set()
+        near = (one for one in map(Path, filter(self._is_outside_builds, self._relevant)) if one.is_relative_to(folder))
+        return {
+            str(one)
+            for one in near
+            if is_own_folder or one.parent.suffix == ".d" or (one.parent, one.suffix) == (folder, file.suffix)
+        }
 
     def _paths_left_in_checkout(self, binary: BinaryDescription, copy: Path) -> Iterator[str]:
         """Yield the paths that a build takes from the user's checkout instead of its commit, by its command or by links."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import hashlib
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -11,6 +10,7 @@ from meshkit_chaos.environments.state_directory import EnvironmentState, MemberS
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
+from meshkit_chaos.native_binaries.directory_content import combine_digests
 from meshkit_chaos.native_binaries.verified_copy import copy_and_verify, require_unchanged_copy
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.binary_references import programs_in_binary
@@ -71,4 +71,12 @@ def main_binary(spec: MemberSpec, binaries: Mapping[str, BinaryFacts]) -> Binary
 def build_digest(spec: MemberSpec, binaries: Mapping[str, BinaryFacts]) -> str:
     """Return the digest of the binary that a member uses, a combined digest if it uses several, or else an empty string."""
     digests = [binaries[name].digest for name in copies_of(spec) if name in binaries]
-    return hashlib.sha256(" ".join(digests).encode()).hexdigest() if len(digests) > 1 else "".join(digests)
+    return combine_digests(digests)
+
+
+def container_digest(spec: MemberSpec, state: EnvironmentState, image: str, image_digest: str) -> str:
+    """Return the digest of a member in a container. An image that is under test counts beside the mounted binaries."""
+    upgrade = state.description.upgrade
+    is_tested = image.startswith("meshkit-chaos-") or bool(upgrade and (upgrade.old.image or upgrade.new.image))
+    digest = build_digest(spec, state.binaries)
+    return combine_digests([digest, image_digest]) if digest and is_tested and not spec.binary else digest or image_digest

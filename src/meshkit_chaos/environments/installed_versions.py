@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from meshkit_chaos.durable_files import write_durably
-from meshkit_chaos.environments.installed_binaries import build_digest, main_binary
+from meshkit_chaos.environments.installed_binaries import build_digest, container_digest, main_binary
 from meshkit_chaos.environments.shared_template_variables import environment_values, joined_values
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.environments.version_overrides import at_version, settings_of
@@ -114,11 +114,12 @@ class InstalledVersions:
         state, spec = self.state_of(old.name, "new"), self.spec_of(old.name, "new")
         if state is None or spec is None:
             return old
+        new = structs.replace(old, pid=0, executable=main_binary(spec, state.binaries))
+        if image := spec.values.get(IMAGE_NAME):
+            digest = container_digest(spec, state, image, spec.values[IMAGE_DIGEST])
+            return structs.replace(new, binary=old.binary if spec.builds else image, binary_digest=digest)
         if spec.builds:
-            digest, facts = build_digest(spec, state.binaries), main_binary(spec, state.binaries)
-            return structs.replace(old, pid=0, binary_digest=digest, executable=facts)
-        if IMAGE_NAME in spec.values:
-            return structs.replace(old, binary=spec.values[IMAGE_NAME], binary_digest=spec.values[IMAGE_DIGEST])
+            return structs.replace(new, binary_digest=build_digest(spec, state.binaries))
         # A wrapper such as `env` comes first, so the program is wherever the old command names the one that is running.
         for first, program in zip(_programs_in(self.spec_of(old.name, "old") or spec), _programs_in(spec), strict=False):
             if await self._digest_of(first) == old.binary_digest:

@@ -125,7 +125,7 @@ def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edite
     if files := sorted(finder.find_inputs(release, has_same_builds=False)):
         raise CannotRun(
             f"the members of {tag} may read {format_list(map(repr, files))} from your checkout, which has changed since",
-            hint="replace the bind mount or ${environment.dir}: copy the files into the image, or list them under `binaries`",
+            hint="copy the files into the image or list them under `binaries`, and build into the repository",
         )
     if directories := find_changed_editable_sources(builds, changed):
         raise CannotRun(

@@ -21,7 +21,7 @@ from meshkit_chaos.history.project_store_opener import read_history
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.native_binaries.directory_content import hash_content, list_build
+from meshkit_chaos.native_binaries.directory_content import combine_digests, hash_content, list_build
 
 if TYPE_CHECKING:
     from meshkit_chaos.gate.audit_log import VerifiedLog
@@ -223,7 +223,9 @@ def try_store_decision(store: Store, decision: Decision) -> None:
 
 
 def file_sha256(path: Path) -> str:
-    """Return the SHA-256 digest of a file or a directory build. Raises UsageError if it cannot be read."""
+    """Return the SHA-256 digest of a file or a directory build, or of several as ``a+b``. Raises UsageError."""
+    if not path.exists() and "+" in str(path) and all(one and Path(one).exists() for one in str(path).split("+")):
+        return combine_digests([file_sha256(Path(one)) for one in str(path).split("+")])
     try:
         if path.is_dir():
             return hash_content(list_build(path, is_source=True))

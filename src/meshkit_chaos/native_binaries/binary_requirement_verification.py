@@ -99,6 +99,11 @@ def verify_directory(
         digest = hash_content(entries)
     except OSError as error:
         raise NotReadable(f"{error.filename or root} cannot be used: {error.strerror}", hint="check the path") from error
+    for entry in entries:
+        if entry.kind != "link" and _is_editable_install(Path(entry.source)):
+            raise NotReadable(
+                f"{root} does not hold its own code, because {entry.name} is an editable install; install without -e"
+            )
     reason = "it is a directory, and no command executes a program in it; to accept that, set `native: any`"
     found = {name: verify(root / name) for name in programs if "${" not in name} or {
         "": BinaryFacts(path="", digest="", size=0, format="", binary_class="unknown", refusals=(reason,))
@@ -115,6 +120,13 @@ def verify_directory(
         )
         for name, facts in found.items()
     )
+
+
+def _is_editable_install(file: Path) -> bool:
+    """Return whether a file makes Python import from a path outside the installation."""
+    if file.suffix != ".pth" or not file.is_file() or file.parent.name != "site-packages":
+        return False
+    return file.name.startswith("__editable__") or any(line.startswith(b"/") for line in file.read_bytes().splitlines())
 
 
 def examine(descriptor: int, *, path: str) -> BinaryFacts:

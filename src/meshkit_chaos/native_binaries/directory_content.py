@@ -119,6 +119,11 @@ def hash_content(entries: Collection[Entry]) -> str:
     return digest.hexdigest()
 
 
+def combine_digests(digests: Collection[str]) -> str:
+    """Return the digest of a member that uses these builds, in any order."""
+    return hashlib.sha256(" ".join(sorted(digests)).encode()).hexdigest() if len(digests) > 1 else "".join(digests)
+
+
 def _hash_file(path: Path) -> str:
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from meshkit_chaos.environments.installed_binaries import build_digest, copies_of, main_binary
+from meshkit_chaos.environments.installed_binaries import container_digest, copies_of, main_binary
 from meshkit_chaos.environments.kinds.compose.address_retention import addresses_by_network
 from meshkit_chaos.environments.kinds.compose.containers import Container, find_detached_sidecars
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
@@ -27,12 +27,12 @@ def build_member_state(environment: EnvironmentState, spec: MemberSpec, containe
         return MemberState(up=False, paused=False)
     mounts = {mount["Destination"] for mount in container.facts["Mounts"] or ()}
     is_mounted = all(f"{BINARY_MOUNT_DIR}/{name}" in mounts for name in copies_of(spec))
-    digest = build_digest(spec, environment.binaries) if is_mounted else ""
+    image, image_digest = container.facts["Config"]["Image"], container.facts["Image"].removeprefix("sha256:")
     return MemberState(
         up=True,
         paused=container.paused,
         identity=container.identity,
-        binary_digest=digest or container.facts["Image"].removeprefix("sha256:"),
+        binary_digest=container_digest(spec, environment, image, image_digest) if is_mounted else image_digest,
         configuration_digest=container.configuration_digest(without=spec.joining),
     )
 

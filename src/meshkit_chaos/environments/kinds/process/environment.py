@@ -438,7 +438,9 @@ class ProcessEnvironment:
                 self._processes.require_inspectable([name] if name not in running else ())
             except EnvironmentProblem as error:
                 return error
-            return build_member_state(self._specs[name], running.get(name), self._launches, self._state_of(name).binaries, {})
+            return build_member_state(
+                self._specs.get(name), running.get(name), self._launches, self._state_of(name).binaries, {}
+            )
 
         return {name: observe_member(name) for name in (*self._long_running, *(() if self._network is None else (SWITCH,)))}
 
