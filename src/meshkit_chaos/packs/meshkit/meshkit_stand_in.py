@@ -61,6 +61,7 @@ ALIVE, SUSPECT, LEFT = "Alive", "Suspect", "Left"
 BOUNDS = (0, 5, 10, 25, 50, 75, 100, 250, 500, 750, 1000, 2500, 5000, 7500, 10000)
 JOIN_HELD_BACK_S = 5.0
 LATE_WRITES_S = 0.05
+UNHEARD_GRACE_S = 2.0  # an isolated leader waits this long for gossip before it steps down
 LONGEST_DATAGRAM = 1200
 SEEKING = 0.2
 
@@ -397,7 +398,7 @@ class Leadership:
         """
         self.gossip, self.name, self.times, self.faults = gossip, gossip.name, times, faults
         self.token: dict[str, Any] | None = None
-        self.until = self.refused = 0.0
+        self.until = self.refused = self.last_heard = 0.0
         self.changed = time.time()
         self.drained: str | None = None
         self.listeners: list[queue.SimpleQueue[dict[str, Any]]] = []
@@ -436,6 +437,10 @@ class Leadership:
                 self._publish_event(EXPIRED, "lease expired")
                 self.token = None
             alone = self.gossip.alive() == [self.name] and len(self.gossip.peers) > 1 and "deaf-leader" not in self.faults
+            if not alone:
+                self.last_heard = time.monotonic()
+            elif self.token is not None and time.monotonic() - self.last_heard < UNHEARD_GRACE_S:
+                alone = False
             may_lead = self.drained is None and not alone
             if self.token is None:
                 if may_lead and time.monotonic() - self.refused >= self.times.backoff:
