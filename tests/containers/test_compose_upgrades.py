@@ -83,6 +83,28 @@ def test_the_image_of_the_last_release_is_built_from_its_tag(corner, tmp_path):
     assert (code, "from your checkout" in err) == (2, True), err
 
 
+@nightly
+@pytest.mark.parametrize(
+    ("file", "mount", "hidden"),
+    [
+        ("/data/server.py", "/absent", True),
+        ("/app/lib/raft.js", "/app", True),
+        ("/app/server.jar", "./image:/app:ro", True),
+        ("/data/defaults.ini", "./mesh.yaml:/etc/mesh.yaml:ro", False),
+    ],
+)
+def test_a_mount_must_not_hide_the_changed_code(corner, engine, tmp_path, digests, file, mount, hidden):
+    """The images would have different digests, but the members would run the same code."""
+    for version in "12":
+        (tmp_path / "image/Dockerfile").write_text(f"FROM local/versioned:{version}\nCOPY Dockerfile {file}")
+        engine.docker("build", "-q", f"--tag=local/versioned:{version}", tmp_path / "image")
+    compose = COMPOSE.replace("scale: 2", f"scale: 2, volumes: ['{mount}']")
+    write_project(tmp_path, mesh_of(TWO) + "upgrade: {to: {image: 'local/versioned:2'}}", compose)
+    write_scenario(tmp_path, ONE, RECOVERS)
+    run = corner.run("trial")
+    assert (run.ended(within=180), file in run.said()) == (2 if hidden else 0, hidden), run.said()
+
+
 def containers_of(engine) -> list[tuple]:
     found = map(engine.inspect, engine.docker("ps", "-aq").split())
     return sorted((one["Name"], one["Id"], one["State"]["Status"], one["HostConfig"]["RestartPolicy"]["Name"]) for one in found)

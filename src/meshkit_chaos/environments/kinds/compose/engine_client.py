@@ -49,7 +49,7 @@ class DockerEngine:
         self._client = httpx2.AsyncClient(transport=transport, base_url="http://docker", trust_env=False, timeout=_TIMEOUT_S)
 
     async def request(
-        self, method: str, path: str, *, body: object = None, allow: Collection[int] = (), **query: str | int
+        self, method: str, path: str, /, *, body: object = None, allow: Collection[int] = (), **query: str | int
     ) -> httpx2.Response:
         """Send an API request to the Docker Engine and return the response.
 

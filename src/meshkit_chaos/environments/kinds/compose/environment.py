@@ -41,6 +41,7 @@ from meshkit_chaos.environments.kinds.compose.fault_requirements import (
 )
 from meshkit_chaos.environments.kinds.compose.health_status import find_unchecked, read_health, wait_until_checked
 from meshkit_chaos.environments.kinds.compose.helper_containers import PROCESS_SIGNALS, HelperContainers
+from meshkit_chaos.environments.kinds.compose.hidden_code import require_visible_code
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     open_containers,
     saved_engine_variables,
@@ -195,6 +196,8 @@ class ComposeEnvironment:
         await self._deployment.up(await self._routes.location())
         if self._plan is not None and has_upgrade(self._plan.scenario):
             require_replaceable(await self.containers.all(), self.capabilities().members)
+        if self._prepared_versions:
+            await require_visible_code(self.containers, self._prepared_versions)
         await self._run_setup_clients()
         await _gather_fail_fast(map(self._wait_until_ready, {*await self.containers.all(), *self._specs}))
         if self._plan is not None and uses_action(self._plan, "shape"):
