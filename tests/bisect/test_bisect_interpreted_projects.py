@@ -81,7 +81,8 @@ def untrack_chaos_directory(project: MadeUpRepository) -> None:
             {RULES: BROKEN},
             RULES,
         ),
-        ({"a": ""}, {"requirements.txt": "raft==2"}, "requirements.txt"),
+        ({"a": ""}, {"setup.py": "setup(install_requires=['raft==2'])"}, "setup.py"),
+        (mesh(app="path: out, build: [cp, -r, ../app, out]"), {"requirements.txt": "raft==2"}, "requirements.txt"),
         ({RULES: "from app.more import RECOVERS"}, {"app/more.py": BROKEN}, "app/more.py"),
         ({"a": ""}, mesh(more="env: {FAST: '1'}"), "starts the members"),
         (mesh(more="  tool: {path: ../version.h, native: any}"), {"version.h": "1"}, "the binary tool"),
@@ -160,6 +161,7 @@ def test_bisect_stops_at_a_build_that_never_starts(project: MadeUpRepository) ->
     assert (result["runs"], result["runs_without_verdict"]) == (5, 5)
     assert "ImportError" in result["most_common_problem"]
     assert "5 of 5 runs had no verdict" in Path("chaos-bisect/bisect.html").read_text()
+    assert run(["recover", "chaos-bisect"]) == 0
 
 
 @pytest.mark.parametrize(("search_path", "is_compared"), [("${binary.app}", False), ("${binary.app}/app", True)])
@@ -174,6 +176,42 @@ def test_editable_install_must_not_replace_the_build(project: MadeUpRepository, 
     project.edit("Use it", "chaos/mesh.yaml", 'python3, "${binary.app}', f'{prefix}/bin/python, "${{environment.dir}}')
     project.commit("Change", {RULES: BROKEN})
     assert ("not compared" not in str(compare_last_commit(code=2)["notes"])) is is_compared
+
+
+@pytest.mark.parametrize("editable", [True, pytest.param(False, marks=pytest.mark.nightly)])
+@pytest.mark.parametrize(
+    ("old", "command", "search_path", "is_compared"),
+    [
+        ("src/kv", "python3, -m, kv", "${binary.app}/src", True),
+        ("kv", "python3, -m, kv", "${binary.app}/src", False),
+        ("kv", "python3, -m, kv", "${binary.app}/src:${binary.app}", True),
+        ("src/store", "python3, -m, kv", "${binary.app}/src", False),
+        ("src/kv", "kv-server", "${binary.app}/src", True),
+        ("src/kv", "kv-server", "${binary.app}", False),
+        ("src/kv", "python3, -I, -m, kv", "${binary.app}/src", False),
+        ("src/kv", "sh, '${binary.app}/start.sh'", "", False),
+        ("src/kv", "python3, '${binary.app}/load.py'", "", False),
+    ],
+)
+def test_each_build_must_supply_an_installed_package(project, monkeypatch, editable, old, command, search_path, is_compared):
+    """If the package was moved or renamed, or is not on the search path, Python silently imports the installed one."""
+    environment = mesh(app="path: ..", more=f'env: {{PYTHONPATH: "{search_path}"}}')
+    project.commit("Set up", environment | {f"{old}/__init__.py": "1", "load.py": "load('kv:main')"})
+    project.commit("Add a script", {"start.sh": "exec python3 -m kv" if "start.sh" in command else ""})
+    project.edit("Use it", "chaos/mesh.yaml", 'python3, "${binary.app}/server.py"', command)
+    project.git("rm", "-r", old)
+    project.commit("Change", {"src/kv/__init__.py": "import added", "src/added.py": "", "tests/test_kv.py": "import tests"})
+    venv.create(prefix := project.folder.parent / "venv", symlinks=True)
+    packages = next(prefix.glob("lib/*/site-packages"))
+    if editable:
+        (packages / "kv.pth").write_text(f"{project.folder}/src\n")
+    else:
+        shutil.copytree("src", packages, dirs_exist_ok=True)
+    (prefix / "bin/kv-server").write_text(f"#!{prefix}/bin/python\nfrom kv import main")
+    (prefix / "bin/kv-server").chmod(0o755)
+    monkeypatch.setenv("PATH", str(prefix / "bin"), prepend=":")
+    notes = str(compare_last_commit(code=2)["notes"])
+    assert "not compared" not in notes if is_compared else "kv are not compared, because Python imports" in notes
 
 
 @pytest.mark.parametrize("absolute", [True, False])

@@ -16,7 +16,9 @@ import pytest
 from lab_runs import Sandbox, assert_passed, wait_for
 from versioned_servers import ALL, BACK, ONE, URL, starts, write_project, write_server
 
+from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.history.result_to_stored_values import deployed_executables
+from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.run_journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -126,6 +128,32 @@ def test_the_last_release_is_the_newest_one_with_another_digest(place, tmp_path,
     assert starts(tmp_path, "a") == ["1 - own", "2 1 own"]
     assert run.events(ev.VersionsIdentified)[-1].release == "v1.10.0"
     assert len(git(tmp_path, "worktree", "list").splitlines()) == 1
+
+
+@pytest.mark.parametrize(
+    ("edit", "release"),
+    [
+        ("true", "v1.0"),
+        ("echo more >> README.md", "v1.0"),
+        ("echo '__version__ = \"2.0\"' >> server.py", "v1.0"),
+        ("echo COMMIT = $(git rev-parse HEAD) >> server.py; chmod +x server.py", "v1.0"),
+        ("echo TIMEOUT = 2.0 >> server.py", "v2.0"),
+        ("echo WIRE_VERSION = 2 >> about.py", "v2.0"),
+        ("sed -i '$d' server.py", "v2.0"),
+    ],
+)
+def test_a_stamped_checkout_of_a_release_does_not_upgrade_from_itself(tmp_path, monkeypatch, edit, release):
+    """The build rewrites a tracked file and is not reproducible. Only a real edit makes the checkout a new version."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    script = "sed -i 1s/0/$$/ about.py; cat about.py server.py > built"
+    binaries = {"server": {"path": "built", "native": "any", "build": ["sh", "-c", script]}}
+    (tmp_path / "about.py").write_text("JOB = 0\nNAME = 'web'\n")
+    (tmp_path / "README.md").touch()
+    for version in "12":
+        write_project(tmp_path, {"from": "last-release"}, ONE, own=version, binaries=binaries)
+        commit(tmp_path, f"v{version}.0")
+    subprocess.run(["sh", "-c", f"{edit}; {script}"], cwd=tmp_path, check=True)
+    assert with_last_release(load_environment_if_valid(tmp_path / "web.yaml")).upgrade.old.release == release
 
 
 @nightly
@@ -296,6 +324,15 @@ def test_etcd_upgrades_under_load_and_rejects_a_late_rollback(place, tmp_path):
     assert "invalid downgrade" in (tmp_path / "out/report.html").read_text()
 
 
+def run_until_decided(place: Sandbox, file: str) -> dict[str, str]:
+    """Return each scenario's verdict. An inconclusive one runs again, because a busy machine leaves gaps in the samples."""
+    verdicts = dict(run_pack(place, f"--file={file}"))
+    for _ in range(2):
+        if undecided := [name for name, verdict in verdicts.items() if verdict == "inconclusive"]:
+            verdicts.update(run_pack(place, *undecided, f"--file={file}"))
+    return verdicts
+
+
 def release_stand_in(place: Sandbox, change: str) -> None:
     """Tag the MeshKit pack as a release, then replace the line that sets the stand-in's wire format."""
     place.command("init", "--mesh=meshkit")
@@ -308,7 +345,7 @@ def release_stand_in(place: Sandbox, change: str) -> None:
 def test_a_compatible_stand_in_passes_the_upgrade_scenarios(place):
     """Its digest differs, but not its behaviour."""
     release_stand_in(place, "WIRE_FORMAT = 2 - 1")
-    assert [verdict for _, verdict in run_pack(place, "--file=chaos-scenarios-upgrade.yaml")] == ["pass"] * 3
+    assert [*run_until_decided(place, "chaos-scenarios-upgrade.yaml").values()] == ["pass"] * 3
 
 
 @nightly
@@ -326,8 +363,5 @@ def test_a_changed_wire_format_fails_every_upgrade(place):
 def test_a_changed_wire_format_passes_every_scenario_of_one_version(place, topic):
     """Only the upgrade can find such a change."""
     release_stand_in(place, "WIRE_FORMAT = 2")
-    verdicts = dict(run_pack(place, f"--file=chaos-scenarios{topic}.yaml"))
-    for _ in range(2):  # a busy machine leaves gaps in the samples
-        if undecided := [name for name, verdict in verdicts.items() if verdict == "inconclusive"]:
-            verdicts.update(run_pack(place, *undecided, f"--file=chaos-scenarios{topic}.yaml"))
+    verdicts = run_until_decided(place, f"chaos-scenarios{topic}.yaml")
     assert set(verdicts.values()) == {"pass"}, verdicts

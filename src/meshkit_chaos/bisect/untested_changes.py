@@ -19,10 +19,10 @@ from meshkit_chaos.commit_builds.outside_inputs import (
     NOT_READ,
     InputFinder,
     find_borrowed_output,
-    find_changed_editable_sources,
     list_changes,
     system_programs,
 )
+from meshkit_chaos.commit_builds.python_imports import IMPORT_HINT, find_imports_outside_builds
 from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.gate.system_inputs import system_settings
 from meshkit_chaos.git import git_output
@@ -35,7 +35,8 @@ _BUILD_OR_SETTINGS: Final = re.compile(
     r"(?i)(.*/)?(.*(make|docker|container|just)file.*|(build|pack|setup)[^/]*|.*\.(sh|bash|mk|ya?ml|toml|conf|ini|env))"
 )
 _DEPENDENCY_LISTS: Final = re.compile(
-    r"(.*/)?((requirements|constraints)([-_/](?!dev|test|doc|lint)[\w.-]+)?\.txt|pyproject\.toml|package\.json|(uv|poetry|Pipfile|yarn|Gemfile)\.lock|(package|pnpm)-lock\.\w+)"
+    r"(.*/)?((requirements|constraints)([-_/](?!dev|test|doc|lint)[\w.-]+)?\.txt|pyproject\.toml|setup\.(py|cfg)|package\.json"
+    r"|(uv|poetry|Pipfile|yarn|Gemfile)\.lock|(package|pnpm)-lock\.\w+)"
 )
 
 
@@ -62,15 +63,15 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
         )
     if unused := [name for name, digest in after.digests.items() if name not in used and digest != before.digests[name]]:
         sentences.append(f"Changes to the binary {format_list(unused)} are not compared, because no command uses it.")
-    if shadowing := find_changed_editable_sources(runner.builds, changed):
+    if modules := {name for commit in (old, new) for name in find_imports_outside_builds(runner.builds, commit, changed)}:
         sentences.append(
-            f"Changes in {format_list(map(repr, shadowing))} are not compared, because Python imports that code from your "
-            "checkout (`pip install -e`). Set PYTHONPATH under `env` to the directory in ${binary.NAME} that has the package."
+            f"Changes to the module {format_list(sorted(modules))} are not compared, because Python imports it from your "
+            f"checkout or an installed copy. To test them, {IMPORT_HINT}."
         )
-    is_built = after.images or any(binary.build for binary in recipe.varied)
+    is_built = any(binary.build for binary in recipe.varied) and before.identity != after.identity
     lists = [path for path in sorted(changed - files) if _DEPENDENCY_LISTS.fullmatch(path)]
     lists = [path for path in lists if _read_dependencies(runner, old, path) != _read_dependencies(runner, new, path)]
-    if lists and not is_built:
+    if lists and not is_built and not after.images and any(binary.native == "any" for binary in recipe.varied):
         sentences.append(
             f"Changes to {format_list(map(one_line, lists))} are not compared, because all runs use the packages on this "
             "machine. To test them, install the packages into the build with a `build` command."
@@ -100,6 +101,8 @@ def _read_dependencies(runner: CommitRunner, commit: Commit, path: str) -> objec
             ]
         if path.endswith("package.json"):
             return json.loads(text or "{}").get("dependencies")
+    if path.endswith(("setup.py", "setup.cfg")):  # their dependencies may be anywhere, but a release number is none
+        return re.sub(r"\bversion\s*=\s*[^,\n]*", "", text)
     return text
 
 

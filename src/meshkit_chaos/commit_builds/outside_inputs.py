@@ -14,7 +14,6 @@ from msgspec import structs
 from meshkit_chaos.commit_builds.borrowed_files import find_build_scripts
 from meshkit_chaos.commit_builds.build_cache import BuildCache
 from meshkit_chaos.commit_builds.commit_range import Commit
-from meshkit_chaos.commit_builds.editable_installs import find_editable_sources
 from meshkit_chaos.git import git_output
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables, launch_texts
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription, ProgramDescription
@@ -43,13 +42,6 @@ def list_changes(builds: BuildCache, old: Commit, new: Commit) -> tuple[set[str]
         changed -= set(repository.differing_paths(old, first, only="A")).difference(earlier)
         changed |= set(repository.differing_paths(first, new))
     return changed, first
-
-
-def find_changed_editable_sources(builds: BuildCache, changed: Collection[str]) -> list[str]:
-    """Return the directories with changed code that Python imports from the checkout."""
-    editable = set(find_editable_sources(builds.recipe, builds.repository.root))
-    modules = [Path(path) for path in changed if path.endswith(".py")]
-    return sorted(str(one) for one in editable if any(path.with_suffix("").is_relative_to(one) for path in modules))
 
 
 def find_borrowed_output(builds: BuildCache, commit: Commit) -> set[str]:
@@ -94,7 +86,7 @@ class InputFinder:
             provided.update(file.stem for file in files)
             if any(f"${{binary.{binary.name}}}/.." in text for one in self._environment.members for text in launch_texts(one)):
                 provided.add(binary.name)
-            for text in (_read_text(file) for file in files if not file.is_symlink()):
+            for text in (read_small_text(file) for file in files if not file.is_symlink()):
                 named.update(self._checkout_paths_in(text))
                 if has_same_builds and str(self._builds.worktrees.scratch) in text:  # it refers to the source that built it
                     found |= self._relevant
@@ -143,7 +135,7 @@ class InputFinder:
     def _paths_left_in_checkout(self, binary: BinaryDescription, copy: Path) -> Iterator[str]:
         """Yield the paths that a build takes from the user's checkout instead of its commit, by its command or by links."""
         scripts = (Path(self._recipe.files_root, path) for path in find_build_scripts(binary, Path(self._recipe.files_root)))
-        for text in (*binary.build[1:], *map(_read_text, scripts), *(os.environ.get(name, "") for name in binary.pass_on)):
+        for text in (*binary.build[1:], *map(read_small_text, scripts), *(os.environ.get(name, "") for name in binary.pass_on)):
             yield from self._checkout_paths_in(text)
         for link in copy.rglob("*"):
             if link.is_symlink() and (link.readlink().is_absolute() or not link.exists()):
@@ -156,7 +148,9 @@ class InputFinder:
         listed = git_output(self._root, "ls-files", "-z", "--", "*[Dd]ockerfile*", "*Containerfile*").split("\0")
         found = set[str]()
         for dockerfile in set(filter(None, listed)).difference(self._inside(self._recipe.sources.dockerfiles)):
-            lines = re.findall(r"(?im)^\s*(?:COPY|ADD)\s+(.*)\s\S", _read_text(self._root / dockerfile).replace("\\\n", " "))
+            lines = re.findall(
+                r"(?im)^\s*(?:COPY|ADD)\s+(.*)\s\S", read_small_text(self._root / dockerfile).replace("\\\n", " ")
+            )
             words, folder = re.findall(r"[\w./*-]+", " ".join(lines)), Path(dockerfile).parent
             paths = {
                 os.path.normpath(folder / word if (self._root / folder / word).exists() or "*" in word else word)
@@ -205,7 +199,8 @@ class InputFinder:
         for path in pending:  # the list grows
             file = Path(self._recipe.files_root, path)
             found = [
-                file.parent / word.lstrip("/") for word in set(re.findall(r"[\w./*-]*[\w*]\.\w+|\.env\b", _read_text(file)))
+                file.parent / word.lstrip("/")
+                for word in set(re.findall(r"[\w./*-]*[\w*]\.\w+|\.env\b", read_small_text(file)))
             ]
             found = [one for one in found if "*" in one.name or os.path.isfile(one)]  # noqa: PTH113  # the word may be too long
             found += [one for one in file.rglob("*") if one.is_symlink()] if os.path.lexists(file) else []
@@ -221,7 +216,7 @@ class InputFinder:
         patterns += [f"{Path(path).parent}/*{file.suffix}"] if file.suffix in _CODE_SUFFIXES and file.suffix != ".sh" else []
         patterns = [pattern.removeprefix("./").replace("[", "[[]") for pattern in patterns]
         found = {one for one in self._relevant if path.startswith(f"{one}/") or any(fnmatchcase(one, p) for p in patterns)}
-        text = _read_text(file)
+        text = read_small_text(file)
         imported = _imported_names(text)
         found |= self._modules_named(imported)
         if file.suffix == ".py" and not re.search(r"sys\.path|__file__", text):
@@ -253,14 +248,14 @@ class InputFinder:
 
 def _is_code(file: Path) -> bool:
     is_executable = os.access(file, os.X_OK) and file.is_file()
-    return is_executable or file.suffix in _CODE_SUFFIXES or _read_text(file).startswith("#!")
+    return is_executable or file.suffix in _CODE_SUFFIXES or read_small_text(file).startswith("#!")
 
 
 def _imported_names(text: str) -> set[str]:
     return {python or node for python, node in _IMPORT.findall(text)}
 
 
-def _read_text(file: Path) -> str:
+def read_small_text(file: Path) -> str:
     """Return the content of a small text file, or an empty string for anything else."""
     try:
         content = file.read_bytes() if file.is_file() and file.stat().st_size <= _MAX_TEXT_BYTES else b""

@@ -366,7 +366,9 @@ def _find_runs_for_target(target: str | None) -> list[tuple[Path, Path | None]]:
         return [(path, None)]
     if (path / LOG).is_file() or (path / RUNS).is_dir():
         return [(run, None) for run in find_runs_to_recover(path)]
-    if target not in list_environment_ids() and (invocations := sorted(path.glob(f"*/{LOG}"))):
+    if target not in list_environment_ids() and (
+        invocations := sorted([*path.glob(f"*/{LOG}"), *path.glob(f"records/*/{LOG}")])
+    ):
         return [(run, None) for log in invocations for run in find_runs_to_recover(log.parent)]
     namesakes = list(find_namesakes(target))
     if environment_folder(target).is_dir() or namesakes:

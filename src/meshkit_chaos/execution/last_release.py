@@ -15,8 +15,10 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.commit_builds.build_cache import BuildCache, derive_recipe
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
-from meshkit_chaos.commit_builds.outside_inputs import InputFinder, find_changed_editable_sources, list_changes
+from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, InputFinder, list_changes
+from meshkit_chaos.commit_builds.python_imports import IMPORT_HINT, find_imports_outside_builds
 from meshkit_chaos.commit_builds.release_tags import list_releases
+from meshkit_chaos.commit_builds.version_stamps import find_edited_files
 from meshkit_chaos.commit_builds.worktrees import open_worktrees
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.shared_template_variables import environment_values
@@ -108,14 +110,29 @@ def _with_first_different(
     for tag in tags:
         commit = builds.repository.commit(f"refs/tags/{tag}")
         build = builds.require_build(commit)
+        if edited and _is_stamped_checkout(builds, tag, commit):
+            logger.info(f"skipping the release {tag}, which differs from your checkout only in version stamps or documents")
+            continue
         _require_complete_build(builds, tag, commit, edited)
         if build.images == images and all(digests[name] == digest for name, digest in build.digests.items() if name in used):
             logger.info(f"skipping the release {tag}, which has the same digest as the new version")
             continue
+        logger.info(
+            f"upgrading from the release {tag}"
+            + (f" to uncommitted changes in {format_list(map(repr, edited))}" if edited else "")
+        )
         cached = builds.with_binaries_of(description, commit).binaries
         binaries = {name: cached[name].path for name in build.digests} | settings_of(description, "old").binaries
         return _with_old_version(description, release=tag, binaries=binaries, service_images=build.images)
     raise _no_other_release(tags)
+
+
+def _is_stamped_checkout(builds: BuildCache, tag: str, release: Commit) -> bool:
+    """Return whether the checkout is this release in spite of its edits, so that an upgrade from it would test nothing."""
+    if builds.repository.differing_paths(release, builds.recipe.commit):
+        return False
+    files = find_edited_files(builds.repository.root, tag=tag, commit=release.id, rewritten=builds.known[release.id].rewritten)
+    return all(map(NOT_READ.fullmatch, files))
 
 
 def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edited: Collection[str]) -> None:
@@ -127,10 +144,10 @@ def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edite
             f"the members of {tag} may read {format_list(map(repr, files))} from your checkout, which has changed since",
             hint="copy the files into the image or list them under `binaries`, and build into the repository",
         )
-    if directories := find_changed_editable_sources(builds, changed):
+    if modules := sorted(find_imports_outside_builds(builds, release, changed)):
         raise CannotRun(
-            f"the members of {tag} would import {format_list(map(repr, directories))} from your checkout (`pip install -e`)",
-            hint="set PYTHONPATH under `env` to the directory in ${binary.NAME} that has the package",
+            f"the members of {tag} would import {format_list(modules)} from your checkout or an installed copy",
+            hint=IMPORT_HINT,
         )
 
 

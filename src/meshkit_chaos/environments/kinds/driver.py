@@ -100,6 +100,7 @@ class ProjectSources:
     built_members: Sequence[str] = ()
     inputs: Sequence[Path] = ()
     member_mounts: Sequence[Path] = ()
+    runs_in_containers: bool = False
     has_local_base_image: bool = False
     """Whether an image is based on one that neither a registry nor the project's own build supplies."""
 

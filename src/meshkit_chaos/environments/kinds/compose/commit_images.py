@@ -40,6 +40,7 @@ def find_sources(description: EnvironmentDescription, model: ComposeModel) -> Pr
             *find_mounted_paths(model, model["services"]),
         ],
         member_mounts=list(find_mounted_paths(model, services.values())),
+        runs_in_containers=True,
     )
 
 
