@@ -33,6 +33,7 @@ _DIGESTS: Final[dict[tuple[int, ...], str]] = {}
 _UNMARKED_GRACE_NS: Final = 5 * 10**9
 """A new process lacks its marker only between fork and exec."""
 _POLL_S: Final = 0.005
+_PF_EXITING: Final = 0x4
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,23 +78,36 @@ def _read_proc_file(pid: int | str, name: str) -> bytes:
         os.close(descriptor)
 
 
-def read_process_stat(pid: int) -> tuple[str, int] | None:
-    """Return the state letter and start time of a process, or None if it does not exist."""
+def _read_stat_fields(pid: int) -> list[str]:
+    """Return the fields of ``/proc/<pid>/stat`` after the command name, or none if the process does not exist."""
     try:
         text = _read_proc_file(pid, "stat").decode(errors="replace")
     except OSError:
-        return None
-    fields = text.rpartition(")")[2].split()  # the command name may hold spaces and brackets
-    return fields[0], int(fields[19])
+        return []
+    return text.rpartition(")")[2].split()  # the command name may hold spaces and brackets
+
+
+def read_process_stat(pid: int) -> tuple[str, int] | None:
+    """Return the state letter and start time of a process, or None if it does not exist."""
+    fields = _read_stat_fields(pid)
+    return (fields[0], int(fields[19])) if fields else None
 
 
 def parent_pid(pid: int) -> int:
     """Return the pid of a process's current parent, or 0 if the process does not exist."""
-    try:
-        text = (_PROC / str(pid) / "stat").read_text(encoding="utf-8", errors="replace")
-    except OSError:
-        return 0
-    return int(text.rpartition(")")[2].split()[1])
+    fields = _read_stat_fields(pid)
+    return int(fields[1]) if fields else 0
+
+
+def is_exiting(process: MarkedProcess) -> bool:
+    """Return whether a process has begun to exit, but may still have open files.
+
+    Its last thread closes them. That thread may wait for a disk long after the main thread has become a zombie.
+    """
+    if not (fields := _read_stat_fields(process.pid)):
+        return False
+    state, flags, threads, started = fields[0], int(fields[6]), int(fields[17]), int(fields[19])
+    return started == process.started and bool(flags & _PF_EXITING) and (state not in "ZXx" or threads > 1)
 
 
 def find_marked(marker: str) -> tuple[MarkedProcess, ...]:

@@ -518,6 +518,8 @@ class ProcessEnvironment:
 
         In an isolated network, this waits until the launcher has exec'd the member's program.
         """
+        async with self._conditions.lift_throttles_if_slow(spec, after_s=SIGNAL_GRACE_S):
+            await self._processes.wait_for_exiting(spec.name)
         if self.member_versions.selected_for(spec.name):
             spec = switch_to_selected_version(spec, self.member_versions, self.secrets)
             self._specs[spec.name] = self._long_running[spec.name] = spec

@@ -19,13 +19,14 @@ from meshkit_chaos.environments import process_lookup_by_marker
 from meshkit_chaos.environments.kinds.process.graceful_stop import stop_gracefully, terminate_top_down
 from meshkit_chaos.environments.kinds.process.launch_argument_store import LaunchRecords
 from meshkit_chaos.environments.kinds.process.shared_memory_cleanup import SharedMemoryTracker
-from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, signal_took_effect
+from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, is_exiting, signal_took_effect
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration
 
 _SIGNAL_TIMEOUT_S: Final = 2.0
+_EXIT_TIMEOUT_S: Final = 30
 _TEARDOWN_GRACE_S: Final = 1.0
 """How long members get to exit by themselves at teardown, and release resources outside the data directory."""
 
@@ -43,6 +44,8 @@ class MemberProcesses:
         self.launches, self.shared_memory = LaunchRecords(Path(data)), SharedMemoryTracker(Path(data))
         self._marker, self._data, self._secrets = marker, data, secrets
         self._children: dict[int, subprocess.Popen[bytes]] = {}
+        self._known: dict[str, MarkedProcess] = {}
+        """The running and the exiting processes, by identity. A scan cannot find the exiting ones."""
 
     def add(self, child: subprocess.Popen[bytes], *, member: str = "") -> None:
         """Track a child process that we started, for a member or, without ``member``, as a shared service."""
@@ -67,7 +70,21 @@ class MemberProcesses:
         found: dict[str, tuple[MarkedProcess, ...]] = {}
         for process in process_lookup_by_marker.find_marked(self._marker):
             found[process.member] = (*found.get(process.member, ()), process)
+        live = {process.identity: process for processes in found.values() for process in processes}
+        self._known = live | {key: one for key, one in self._known.items() if key not in live and is_exiting(one)}
         return found
+
+    async def wait_for_exiting(self, member: str) -> None:
+        """Wait until a member's exiting processes have released their ports and locks. Raises EnvironmentProblem."""
+        now = asyncio.get_running_loop().time
+        deadline = now() + _EXIT_TIMEOUT_S
+        while exiting := [one for one in self._known.values() if one.member == member and is_exiting(one)]:
+            if now() > deadline:
+                raise EnvironmentProblem(
+                    f"process {exiting[0].pid} of member {member} is still exiting after {_EXIT_TIMEOUT_S} s",
+                    hint="check whether its disk responds",
+                )
+            await asyncio.sleep(0.002)
 
     def has_exited(self, member: str) -> bool:
         """Return whether a member has no processes left.
