@@ -29,11 +29,11 @@ def image(namespace, version: str) -> str:
     return namespace.cluster.add_image(f"localhost/versioned:{version}", files={"/version": version})
 
 
-def start_system(namespace, kind: str = "StatefulSet") -> EchoSystem:
+def start_system(namespace, kind: str = "StatefulSet", **pod) -> EchoSystem:
     """Start two members of version 1, which append their version to one file at each start."""
     data = {"name": "data", "hostPath": {"path": str(namespace.kubeconfig.parent / "data"), "type": "DirectoryOrCreate"}}
     main = container(image=image(namespace, "1"), command=["sh", "-c", SCRIPT])
-    return EchoSystem(namespace, workload(main, kind=kind, volumes=[data]))
+    return EchoSystem(namespace, workload(main, kind=kind, volumes=[data], **pod))
 
 
 def starts(system: EchoSystem) -> list[str]:
@@ -118,4 +118,17 @@ def test_another_machine_restores_the_first_version(namespace, kind):
         system.output
     )
     assert (starts(system), workloads(namespace)) == ([*"11", "2", "1"], before)
+    system.assert_nothing_left()
+
+
+def test_a_failing_migration_in_an_init_container_fails_as_the_new_build(namespace):
+    """The member's own container never starts."""
+    script = "grep -q 1 /version || { echo fatal: the migration failed; exit 1; }"
+    migration = container("migrate", image=image(namespace, "1"), command=["sh", "-c", script])
+    system = start_system(namespace, initContainers=[migration])
+    system.describe(ALL, upgrade={"to": {"image": image(namespace, "2")}}, **QUICK)
+    assert system.run("run", "--allow-upgrade", "--out=out") == 1, system.output
+    assert "fatal: the migration failed" in system.output
+    (run,) = json.loads((system.folder / "out/verdict.json").read_bytes())["runs"]
+    assert len(set(run["binaries"].values()) - {*run["upgraded_from"].values(), ""}) == 1
     system.assert_nothing_left()

@@ -376,9 +376,10 @@ class KubernetesEnvironment:
             yield
         except EnvironmentProblem as error:
             pod = self.scope.pods.last.get(member)
-            if pod is None or not ((crashed := self.scope.incidents.restart_failed(pod)) or pod.running):
+            migration = pod.failed_migration_status.get("name") if pod is not None else None
+            if pod is None or not ((crashed := migration or self.scope.incidents.restart_failed(pod)) or pod.running):
                 raise
-            output = await fetch_log_tail(self.scope, pod, self.secrets.redactor)
+            output = await fetch_log_tail(self.scope, MemberPod(pod.raw, migration or pod.container), self.secrets.redactor)
             if not output:  # the API server may be the cause
                 raise
             raise (ExitedAtStartUp if crashed else FailedStart)(error.message, hint=output, member=member) from error

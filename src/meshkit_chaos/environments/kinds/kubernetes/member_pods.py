@@ -93,7 +93,7 @@ class MemberPod:
     @property
     def image_digest(self) -> str:
         """The digest of the container's image, or an empty string until the container has been created."""
-        return str(self.status.get("imageID", "")).rpartition(":")[2]
+        return str((self.failed_migration_status or self.status).get("imageID", "")).rpartition(":")[2]
 
     @property
     def restarts(self) -> int:
@@ -123,6 +123,20 @@ class MemberPod:
     def status(self) -> KubeObject:
         """The status of the member's container."""
         return self._container_entry("status.containerStatuses")
+
+    @property
+    def pending_init_status(self) -> KubeObject:
+        """The status of the init container for which the member is waiting, if there is one."""
+        statuses = dig(self.raw, "status.initContainerStatuses", ())
+        is_waiting = dig(self.status, "state.waiting.reason") == "PodInitializing"
+        return next((one for one in statuses if is_waiting and not one.get("ready")), {})
+
+    @property
+    def failed_migration_status(self) -> KubeObject:
+        """The status of a pending init container that has the member's image and has exited with an error, if there is one."""
+        status = self.pending_init_status
+        own = {one["name"] for one in dig(self.raw, "spec.initContainers", ()) if one["image"] == self.image}
+        return status if status.get("name") in own and dig(status, "lastState.terminated.exitCode") else {}
 
     @property
     def long_running_statuses(self) -> list[KubeObject]:
@@ -168,9 +182,11 @@ class MemberPod:
     def not_ready_reason(self) -> str:
         """The reason why the pod is not ready, as ``kubectl describe`` would show it."""
         unmet = [condition for condition in dig(self.raw, "status.conditions", ()) if condition["status"] != "True"]
-        cause = dig(self.status, "state.waiting") or dig(self.status, "state.terminated") or (unmet[0] if unmet else {})
-        text = ": ".join(filter(None, (cause.get("reason"), cause.get("message"))))
-        if "waiting" in self.status.get("state", {}) and (last := dig(self.status, "lastState.terminated")):
+        status = self.pending_init_status or self.status
+        cause = dig(status, "state.waiting") or dig(status, "state.terminated") or (unmet[0] if unmet else {})
+        place = f"init container {status['name']}" if self.pending_init_status else ""
+        text = ": ".join(filter(None, (place, cause.get("reason"), cause.get("message"))))
+        if "waiting" in status.get("state", {}) and (last := dig(status, "lastState.terminated")):
             text += f" (last exit: {last.get('reason')}, code {last['exitCode']})"
         return f"pod {self.name}: {text or dig(self.raw, 'status.phase', 'Pending')}"
 
