@@ -51,6 +51,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         ("echo 2 > ../shared/a", True),
         ("touch server.py; chmod 600 server.py; mkdir empty; mkfifo pipe", False),
         ("mkdir -p __pycache__ chaos-history out/1; touch __pycache__/a chaos-history/a out/1/invocation.jsonl", False),
+        ("touch chaos-gate.log.jsonl", False),
         ("echo '*.log' > ../.gitignore; touch a.log", False),
     ],
 )

@@ -21,6 +21,7 @@ from meshkit_chaos.git import git_output
 MAX_ENTRIES: Final = 50_000
 MAX_BYTES: Final = 4 * 1024**3
 _SKIPPED_NAMES: Final = (".git", "__pycache__", ".mypy_cache", ".pytest_cache", ".ruff_cache")
+_GATE_LOGS: Final = ("chaos-gate.log.jsonl", "chaos-gate-log.jsonl")
 _OUTPUT_NAMES: Final = tuple(
     f"chaos-{name}" for name in ("binaries", "bisect", "calibration", "compare", "dashboard", "gate", "history", "results")
 )
@@ -68,7 +69,7 @@ def list_content(root: Path, *, without: Collection[Path] = ()) -> list[Entry]:
 
 def is_skipped(path: Path) -> bool:
     """Return whether a path holds git's data, a cache or this tool's output, which are never part of a build."""
-    if path.name in _SKIPPED_NAMES:
+    if path.name in _SKIPPED_NAMES or path.name.startswith(_GATE_LOGS):
         return True
     return path.is_dir() and (path.name in _OUTPUT_NAMES or any((path / marker).exists() for marker in _OUTPUT_MARKERS))
 
