@@ -14,8 +14,13 @@ from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.upgrade_settings import UNCHANGED
+from meshkit_chaos.slo import Duration
 
 UPGRADE_RISK: Final = "the new version may convert the members' data, after which the old version cannot be restored"
+
+RESTORED_MEMBER_WATCH: Final = Duration(5 * 10**9)
+RESTORED_SYSTEM_WATCH: Final = Duration(15 * 10**9)
+"""How long each restored member, and then all of them, must stay up. A member may be ready before it has read its data."""
 
 
 def has_upgrade(scenario: Scenario) -> bool:

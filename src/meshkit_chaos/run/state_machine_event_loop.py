@@ -7,7 +7,7 @@ rollback always runs. Reverts, verification and teardown are never cancelled.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from functools import partial
 from typing import Any, Final
 
@@ -111,6 +111,7 @@ class Engine:
         )
         self._find_bad_indicators = partial(find_bad_indicators, plan, make_sampler, self._facts, clock)
         self._good_before: list[str] = []
+        self._added_before: dict[str, set[Hashable]] = {}
         self._before: dict[str, MemberState] | None = None
         self._deaths: DeathDetector | None = None
         self._pending_intents: dict[str, tuple[str, ...]] = {}
@@ -371,6 +372,7 @@ class Engine:
         scenario, live = self._plan.scenario, self._collector.live_indicators
         verified = (name for name in scenario.rollback.verify if live.last(name).state == "good")
         self._good_before = list(dict.fromkeys((*scenario.steady_state.indicators, *verified)))
+        self._added_before = self._workloads.added_values()
         self.emit(ev.FingerprintTaken(when="before", members=self._before), sync=True)
 
     async def _await_condition(self, node_id: str) -> None:
@@ -441,6 +443,8 @@ class Engine:
             self.emit(ev.ProblemNoted(where="upgrade", message="; ".join(differences), rules_out_pass=True))
         await self._stop_measuring()
         stored, interrupted = await self._workloads.read_stored_values(), self._executor.versions.interrupted
+        # The new version may be down, or may already have lost what the system held before the upgrade.
+        stored = {name: added | stored.get(name, set()) for name, added in self._added_before.items()}
         if problems := await restore_first_version(self._environment, self._plan.environment, interrupted=interrupted):
             return (*problems, *(await compare_with_fingerprint(self._environment, self._before))[1])
         self._executor.versions.note_restored()

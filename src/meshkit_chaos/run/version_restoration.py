@@ -4,21 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Final
 
-from meshkit_chaos.environments.protocol import ChangesVersions, Environment
+from meshkit_chaos.environments.protocol import ChangesVersions, Environment, ReadsOutput
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import Kill, SelectVersion, Start, Stop, Version
 from meshkit_chaos.logs import logger
+from meshkit_chaos.plan.upgrade_steps import RESTORED_MEMBER_WATCH, RESTORED_SYSTEM_WATCH
 from meshkit_chaos.run.fault_rollback_verification import describe_not_ready
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
+from meshkit_chaos.slo import Duration
 
 NOT_RESTORED: Final = "the first version could not be restored"
 BROKEN_BY_RESTORING: Final = "the first version runs again, but needs a repair and then `meshkit-chaos recover --accept`"
-_MIN_UPTIME_S: Final = 2
-"""A member may open its port, and so count as ready, before it reads its data."""
+_POLL_INTERVAL_S: Final = 0.5
 _ADVICE: Final = "to keep the new version, use `meshkit-chaos recover --accept`"
 
 
@@ -35,22 +36,40 @@ async def restore_first_version(
     try:
         upgraded = await environment.member_versions.find_upgraded_members()
         unready = await _find_unready(environment, description, {*upgraded, *interrupted})
-        for member in (
-            *sorted(unready),
-            *(name for name in upgraded if name not in unready),
-        ):  # otherwise two members would be down
-            logger.info(f"restoring the first version of {member}")
+        order = (*sorted(unready), *(name for name in upgraded if name not in unready))  # otherwise two members would be down
+        identities: dict[str, str] = {}
+        for member in order:
+            watch = RESTORED_SYSTEM_WATCH if member == order[-1] else RESTORED_MEMBER_WATCH
+            logger.info(f"restoring the first version of {member}, and checking that it stays up for {watch}")
             try:
-                await _move(environment, description, member, "old")
+                identities[member] = await _move(environment, description, member, "old")
             except EnvironmentProblem as error:
-                with contextlib.suppress(EnvironmentProblem):  # the verification reports a member that is down
-                    if member in upgraded:
-                        await _move(environment, description, member, "new")
-                return (f"{NOT_RESTORED} ({_ADVICE}): {error.with_hint}",)
+                failures = await _find_exits(environment, identities, Duration(0)) | {member: error.with_hint}
+            else:
+                failures = await _find_exits(environment, identities, watch)
+            if failures:
+                await _upgrade_failing_members(environment, description, failures, identities, upgraded)
+                return (f"{NOT_RESTORED} ({_ADVICE}): {'; '.join(failures.values())}",)
         await environment.member_versions.finish()
     except EnvironmentProblem as error:
         return (f"the members' versions could not be checked: {error.with_hint}",) if description.upgrade else ()
     return ()
+
+
+async def _upgrade_failing_members(
+    environment: Environment,
+    description: EnvironmentDescription,
+    failed: Collection[str],
+    restored: Mapping[str, str],
+    upgraded: Collection[str],
+) -> None:
+    """Give the new version back to the failed members, and to other restored members that exit soon after them."""
+    while failed:
+        for member in (name for name in failed if name in upgraded):
+            with contextlib.suppress(EnvironmentProblem):  # the verification reports a member that is down
+                await _move(environment, description, member, "new")
+        restored = {name: identity for name, identity in restored.items() if name not in failed}
+        failed = await _find_exits(environment, restored, RESTORED_SYSTEM_WATCH) if restored else ()
 
 
 async def _find_unready(environment: Environment, description: EnvironmentDescription, members: set[str]) -> set[str]:
@@ -59,8 +78,8 @@ async def _find_unready(environment: Environment, description: EnvironmentDescri
     return down.union(await describe_not_ready(environment, description.readiness_check_of, members - down))
 
 
-async def _move(environment: Environment, description: EnvironmentDescription, member: str, version: Version) -> None:
-    """Restart a member with a version, and raise EnvironmentProblem unless it stays up."""
+async def _move(environment: Environment, description: EnvironmentDescription, member: str, version: Version) -> str:
+    """Restart a member with a version, and return the identity of its process. Raises EnvironmentProblem."""
     await environment.pull(SelectVersion(member, version))
     try:
         await environment.pull(Stop(member))
@@ -69,7 +88,18 @@ async def _move(environment: Environment, description: EnvironmentDescription, m
             raise
         await environment.pull(Kill(member))  # a broken version may ignore the signal
     await environment.pull(Start(member))
-    started = (await environment.observe())[member]
-    await asyncio.sleep(_MIN_UPTIME_S)
-    if not started.up or (await environment.observe())[member].identity != started.identity:
-        raise EnvironmentProblem(f"{member} exited right after its start")
+    return (await environment.observe())[member].identity
+
+
+async def _find_exits(environment: Environment, identities: Mapping[str, str], watch: Duration) -> dict[str, str]:
+    """Watch the members until one of them exits or the time is over, and describe each exit."""
+    now = asyncio.get_running_loop().time
+    until = now() + watch.seconds
+    while True:
+        states = await environment.observe()
+        exited = [name for name, identity in identities.items() if not states[name].up or states[name].identity != identity]
+        if exited or now() >= until:
+            break
+        await asyncio.sleep(_POLL_INTERVAL_S)
+    outputs = {name: await environment.last_output(name) if isinstance(environment, ReadsOutput) else "" for name in exited}
+    return {name: f"{name} exited soon after its start; {output}".removesuffix("; ") for name, output in outputs.items()}

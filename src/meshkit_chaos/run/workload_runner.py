@@ -75,6 +75,8 @@ class _RunningWorkload:
         self._new_processes = count(self.client_count)
         self._expected: dict[str, set[Hashable]] = {key: set() for key in self._keys}
         """For each set or queue, the values that were acknowledged or are being sent, and have not been dequeued."""
+        self.added: set[Hashable] = set()
+        """The key and value of each acknowledged addition to a set."""
         self._recent: deque[_Timing] = deque(maxlen=_RECENT_OPERATIONS)
         self._in_progress: set[asyncio.Future[float | None]] = set()
         self._starting = set(range(self.client_count))
@@ -213,6 +215,8 @@ class _RunningWorkload:
         record(Event(process, _EVENT_TYPES[reply.outcome], request.f, value, request.key, now, member, error))
         if request.f in _INSERTIONS and reply.outcome != "ok":
             self._expected[request.key].discard(request.value)
+        elif request.f == "add" and self.workload.model == "set":
+            self.added.add((request.key, hashable(request.value)))
         elif request.f == "dequeue":
             self._expected[request.key].discard(hashable(reply.value))
         self._in_progress.discard(timing.took)
@@ -348,6 +352,10 @@ class WorkloadRunner:
                     workload=name, final_read=was_read, disagreement=running.disagreement, unread=running.unread
                 )
             )
+
+    def added_values(self) -> dict[str, set[Hashable]]:
+        """Return what each workload has added to its sets so far, in the form of ``read_stored_values``."""
+        return {name: set(running.added) for name, running in self._workloads.items()}
 
     async def read_stored_values(self) -> dict[str, set[Hashable]]:
         """Return what the system holds for each workload that has a ``read`` operation. Call this after ``finish``."""
