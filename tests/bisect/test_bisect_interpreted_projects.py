@@ -297,3 +297,32 @@ def test_start_script_that_the_old_build_borrows_gets_no_all_clear(project: Made
         "Add a launcher", mesh(app="path: out, build: [sh, -c, 'cp -r ../app out; cp ../start.sh out']") | {"start.sh": "1"}
     )
     assert "start.sh are not compared" in str(compare_last_commit(code=2)["notes"])
+
+
+def test_invalid_scenario_file_of_an_older_commit_is_ignored(project: MadeUpRepository) -> None:
+    """Only the newest version of that file is used."""
+    project.edit("Mistype", "chaos/chaos-scenarios.yaml", "settle", "setle")
+    project.edit("Correct it", "chaos/chaos-scenarios.yaml", "setle", "settle")
+    assert compare_last_commit(code=0)["differences"] == []
+
+
+@pytest.mark.parametrize("directory", ["src", "services/mesh"])
+def test_moved_source_directory_is_found_in_an_older_commit(project: MadeUpRepository, directory: str) -> None:
+    """That commit has no environment file to name its directory."""
+    untrack_chaos_directory(project)
+    Path("services").mkdir()
+    project.git("mv", "app", directory)
+    project.git("add", "chaos")
+    project.commit("Move", mesh(app=f"path: ../{directory}"))
+    assert "identical" in compare_last_commit(code=0)["sentence"]
+
+
+def test_virtual_environment_of_the_checkout_runs_every_commit(project: MadeUpRepository) -> None:
+    """No commit contains it, and removing the worktrees leaves it intact."""
+    venv.create(".venv", symlinks=True)
+    project.edit("Use it", "chaos/mesh.yaml", "python3", '"${environment.dir}/../.venv/bin/python"')
+    project.commit("Change", {RULES: "RECOVERS = 1", ".gitignore": ".venv/"})
+    result = project.result("compare", "HEAD~1", "HEAD", *FILE, "--runs=1", code=2)
+    assert "not compared" not in str(result["notes"])
+    assert sum("deploy.done" in one.read_text() for one in Path("chaos-compare").rglob("journal.jsonl")) == 2
+    assert Path(".venv/bin/python").exists()

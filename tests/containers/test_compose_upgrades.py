@@ -105,6 +105,27 @@ def test_a_mount_must_not_hide_the_changed_code(corner, engine, tmp_path, digest
     assert (run.ended(within=180), file in run.said()) == (2 if hidden else 0, hidden), run.said()
 
 
+@nightly
+@pytest.mark.parametrize("setting", ["args: {V: '@'}", "args: {V: '${V}'}", "target: stage-@"])
+def test_a_release_is_built_with_its_own_build_section(corner, tmp_path, digests, setting):
+    """The Dockerfile is the same in both versions."""
+    corner.extra["XDG_CACHE_HOME"] = str(tmp_path / "cache")
+    stages = "".join(f"FROM local/versioned:{version} AS stage-{version}\n" for version in "12")
+    (tmp_path / "image/Dockerfile").write_text(f"ARG V=1\n{stages}FROM local/versioned:$V")
+    git = ("git", "-C", tmp_path, "-c", "user.name=t", "-c", "user.email=t@example.com")
+    for version in "12":
+        build = f"build: {{context: image, {setting.replace('@', version)}}}"
+        compose = COMPOSE.replace('image: "local/versioned:${TAG:-1}"', build)
+        write_project(tmp_path, mesh_of(TWO) + "upgrade: {from: last-release}", compose)
+        (tmp_path / ".env").write_text(f"V={version}")
+        for words in (("init",), ("add", "."), ("commit", "--message=Release"), ("tag", f"v{version}.0")):
+            run_checked(*git, *words)
+    write_scenario(tmp_path, ONE, RECOVERS)
+    run = corner.run("trial")
+    assert run.ended(within=180) == 0, run.said() + run.printed()
+    assert "1-kept,2-kept," in (run.folder / "logs/node-1/node-1.log").read_text()
+
+
 def containers_of(engine) -> list[tuple]:
     found = map(engine.inspect, engine.docker("ps", "-aq").split())
     return sorted((one["Name"], one["Id"], one["State"]["Status"], one["HostConfig"]["RestartPolicy"]["Name"]) for one in found)

@@ -16,6 +16,7 @@ import pytest
 from lab_runs import Sandbox, assert_passed, wait_for
 from versioned_servers import ALL, BACK, ONE, URL, starts, write_project, write_server
 
+from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.history.result_to_stored_values import deployed_executables
 from meshkit_chaos.input_files import load_environment_if_valid
@@ -137,6 +138,7 @@ def test_the_last_release_is_the_newest_one_with_another_digest(place, tmp_path,
         ("echo more >> README.md", "v1.0"),
         ("echo '__version__ = \"2.0\"' >> server.py", "v1.0"),
         ("echo COMMIT = $(git rev-parse HEAD) >> server.py; chmod +x server.py", "v1.0"),
+        ("echo more >> README.md; git -c user.name=t -c user.email=t@example.com commit -qam Document", "v1.0"),
         ("echo TIMEOUT = 2.0 >> server.py", "v2.0"),
         ("echo WIRE_VERSION = 2 >> about.py", "v2.0"),
         ("sed -i '$d' server.py", "v2.0"),
@@ -272,7 +274,12 @@ def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(pla
 
 @nightly
 @pytest.mark.parametrize(
-    ("new", "problem"), [("2", ""), ("spoils-data", "up was not good"), ("moves-data", "of the workload values")]
+    ("new", "problem"),
+    [
+        ("2", ""),
+        ("spoils-data", "up was not good"),
+        *((new, "of the workload values") for new in ("moves-data", "half-migrated", "drops-data")),
+    ],
 )
 def test_the_restored_version_must_work_and_have_its_data(place, tmp_path, new, problem):
     """A ready member is not enough. Only `--accept` clears such a problem."""
@@ -290,6 +297,52 @@ def test_the_restored_version_must_work_and_have_its_data(place, tmp_path, new, 
     assert (run.ended(within=90), problem in run.said()) == (3 if problem else 0, True), run.said() + run.printed()
     assert place.command("recover", "web", "--wait=1m")[0] == (3 if problem else 0)
     assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
+
+
+@nightly
+@pytest.mark.parametrize(("seconds", "step"), [(4, ALL), (8, ALL), (12, ONE)])
+def test_a_restored_version_that_exits_later_is_not_clean(place, seconds, step):
+    """The member gets the new version again."""
+    start_persistent(place, step, new=f"old-lasts-{seconds}")
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    assert (run.ended(within=120), "exited soon after its start" in run.said()) == (3, True), run.said()
+    assert len(place.members()) == 2
+
+
+def release_source(folder: Path, old: dict[str, str], new: dict[str, str], **keys) -> Path:
+    """Tag a project without a build step, commit the ``new`` files, and return the environment file."""
+    (chaos := folder / "chaos").mkdir(parents=True)
+    write_project(chaos, {"from": "last-release"}, ONE, binaries={"server": {"path": "../app", "native": "any"}}, **keys)
+    git(folder, "init", "--quiet")
+    for version, files in enumerate((old, new)):
+        for name, text in (files | {"app/main.py": str(version)}).items():
+            (folder / name).parent.mkdir(exist_ok=True)
+            (folder / name).write_text(text)
+        git(folder, "add", ".")
+        commit(folder, f"v1.{version}")
+    return chaos / "web.yaml"
+
+
+@pytest.mark.parametrize(
+    ("file", "template", "is_rejected"),
+    [
+        ("requirements.txt", "raft==N", True),
+        ("requirements.txt", "raft==1  # N", False),
+        ("pyproject.toml", "[project]\ndependencies = ['raft==N']", True),
+        ("pyproject.toml", "[project]\nversion = 'N'", False),
+        ("uv.lock", "[[package]]\nname = 'raft'\nversion = 'N'", True),
+        ("uv.lock", "[[package]]\nname = 'own'\nversion = 'N'\nsource = {editable = '.'}", False),
+        ("package-lock.json", '{"packages": {"node_modules/raft": {"version": "N"}}}', True),
+        ("package-lock.json", '{"packages": {"": {"version": "N"}}}', False),
+    ],
+)
+def test_a_release_must_not_run_with_newer_dependencies(tmp_path, monkeypatch, file, template, is_rejected):
+    """The project's own version is no dependency, and a newer settings file of the tests is no part of the release."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    old, new = ({file: template.replace("N", number)} for number in "12")
+    path = release_source(tmp_path / "own", old, new | {"chaos/a.ini": ""}, env={"A": "${environment.dir}/a.ini"})
+    with pytest.raises(CannotRun, match=file) if is_rejected else contextlib.nullcontext():
+        assert with_last_release(load_environment_if_valid(path)).upgrade.old.release == "v1.0"
 
 
 @nightly

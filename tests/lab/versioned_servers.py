@@ -12,13 +12,16 @@ name, port, starts = sys.argv[1:]
 data = pathlib.Path("data")
 with open(starts, "a") as log:
     print(name, VERSION, data.read_text() if data.exists() else "-", pathlib.Path("mode").read_text(), file=log)
+if VERSION == "half-migrated":
+    pathlib.Path("values").unlink()
+    sys.exit("fatal: the migration failed")
 if data.exists() and data.read_text() == "one-way" != VERSION or VERSION == "broken":
     sys.exit("fatal: this version cannot read the data")
 writer = data.read_text() if data.exists() else ""
 data.write_text(VERSION)
 values = pathlib.Path("values")
-values.write_text("") if writer == "moves-data" else values.touch()
-signal.alarm(3 if VERSION == "dies-later" else 0)
+values.write_text("") if writer == "moves-data" or VERSION == "drops-data" else values.touch()
+signal.alarm(3 if VERSION == "dies-later" else int(writer[10:]) if writer.startswith("old-lasts-") else 0)
 server = socket.create_server(("127.0.0.1", int(port)))
 while True:
     with server.accept()[0] as client:

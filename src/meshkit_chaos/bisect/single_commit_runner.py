@@ -249,6 +249,7 @@ def open_commit_runner(
                 logger.warning(f"using {used.name} from commit {documents_of.short}; the version in your checkout is different")
         folder = now(Path(environment.path)).parent
         environment = _with_secrets_from(folder, with_variables(environment, options.variables))
+        _link_virtual_environments(folder, repository, root)
         recipe = derive_recipe(environment, repository, folder=folder, commit=documents_of)
         yield CommitRunner(
             options=options,
@@ -257,6 +258,15 @@ def open_commit_runner(
             documents=tuple(path.relative_to(root) for path in documents if path.is_relative_to(root)),
             builds=BuildCache(options.out / "builds", recipe, worktrees=worktrees, clock=SystemClock(), report=logger.info),
         )
+
+
+def _link_virtual_environments(folder: Path, repository: SourceRepository, worktree: Path) -> None:
+    """Make a path such as ``${environment.dir}/../.venv`` work in a worktree. Like any interpreter, it is in no commit."""
+    if (inside := repository.relative_path(folder)) is None:
+        return
+    for marker in (file for one in (inside, *inside.parents) for file in (repository.root / one).glob("*/pyvenv.cfg")):
+        with suppress(FileExistsError, FileNotFoundError):
+            (worktree / marker.parent.relative_to(repository.root)).symlink_to(marker.parent)
 
 
 def _with_secrets_from(folder: Path, environment: EnvironmentDescription) -> EnvironmentDescription:

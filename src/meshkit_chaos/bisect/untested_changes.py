@@ -6,15 +6,14 @@ has no effect on the runs, and neither command may then report that the commits 
 
 from __future__ import annotations
 
-import json
 import re
-import tomllib
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.bisect.single_commit_runner import CommitRunner
 from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.dependency_lists import DEPENDENCY_HINT, find_replaced_dependencies
 from meshkit_chaos.commit_builds.outside_inputs import (
     NOT_READ,
     InputFinder,
@@ -24,8 +23,8 @@ from meshkit_chaos.commit_builds.outside_inputs import (
 )
 from meshkit_chaos.commit_builds.python_imports import IMPORT_HINT, find_imports_outside_builds
 from meshkit_chaos.environments.shared_template_variables import with_variables
+from meshkit_chaos.errors import DocumentError
 from meshkit_chaos.gate.system_inputs import system_settings
-from meshkit_chaos.git import git_output
 from meshkit_chaos.input_files import load_environment_if_valid, named_environment_file, read_document
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
@@ -33,10 +32,6 @@ from meshkit_chaos.text_formatting import format_list
 
 _BUILD_OR_SETTINGS: Final = re.compile(
     r"(?i)(.*/)?(.*(make|docker|container|just)file.*|(build|pack|setup)[^/]*|.*\.(sh|bash|mk|ya?ml|toml|conf|ini|env))"
-)
-_DEPENDENCY_LISTS: Final = re.compile(
-    r"(.*/)?((requirements|constraints)([-_/](?!dev|test|doc|lint)[\w.-]+)?\.txt|pyproject\.toml|setup\.(py|cfg)|package\.json"
-    r"|(uv|poetry|Pipfile|yarn|Gemfile)\.lock|(package|pnpm)-lock\.\w+)"
 )
 
 
@@ -69,12 +64,12 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             f"checkout or an installed copy. To test them, {IMPORT_HINT}."
         )
     is_built = any(binary.build for binary in recipe.varied) and before.identity != after.identity
-    lists = [path for path in sorted(changed - files) if _DEPENDENCY_LISTS.fullmatch(path)]
-    lists = [path for path in lists if _read_dependencies(runner, old, path) != _read_dependencies(runner, new, path)]
+    root, others = runner.builds.repository.root, changed - files
+    lists = sorted(find_replaced_dependencies(root, old, new, others) | find_replaced_dependencies(root, new, old, others))
     if lists and not is_built and not after.images and any(binary.native == "any" for binary in recipe.varied):
         sentences.append(
             f"Changes to {format_list(map(one_line, lists))} are not compared, because all runs use the packages on this "
-            "machine. To test them, install the packages into the build with a `build` command."
+            f"machine. To test them, {DEPENDENCY_HINT}."
         )
     edited = {path for path in before.borrowed if runner.builds.repository.was_edited(path, old, new)}
     edited |= changed.intersection(before.borrowed) if before.identity == after.identity else set()
@@ -88,22 +83,6 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             "start from a commit that has these files, or use `meshkit-chaos run` on each commit."
         )
     return sentences
-
-
-def _read_dependencies(runner: CommitRunner, commit: Commit, path: str) -> object:
-    """Return the dependencies in a project's manifest, or the whole content of any other file."""
-    text = git_output(runner.builds.repository.root, "cat-file", "blob", f"{commit.id}:{path}")
-    with suppress(ValueError, AttributeError):
-        if path.endswith("pyproject.toml"):
-            manifest = tomllib.loads(text)
-            return [
-                one.get("dependencies") for one in (manifest.get("project", {}), manifest.get("tool", {}).get("poetry", {}))
-            ]
-        if path.endswith("package.json"):
-            return json.loads(text or "{}").get("dependencies")
-    if path.endswith(("setup.py", "setup.cfg")):  # their dependencies may be anywhere, but a release number is none
-        return re.sub(r"\bversion\s*=\s*[^,\n]*", "", text)
-    return text
 
 
 def _find_superseded_files(runner: CommitRunner, old: Commit, new: Commit, *, has_same_builds: bool) -> set[str]:
@@ -132,7 +111,8 @@ def _launch_settings(runner: CommitRunner, commit: Commit) -> object:
     with runner.builds.worktrees.checked_out(commit, purpose="build") as root:
         scenarios, named = runner.builds.repository.tracked_path(runner.options.file, commit), None
         if scenarios and not runner.options.environment:  # that commit's scenario file may name another environment
-            named = named_environment_file(root / scenarios, read_document(root / scenarios))
+            with suppress(DocumentError):
+                named = named_environment_file(root / scenarios, read_document(root / scenarios))
         found = load_environment_if_valid(named or root / runner.builds.recipe.document)
     if found is None:
         return None

@@ -308,7 +308,11 @@ class BuildCache:
         if not (root / binary.folder).is_dir():
             raise EnvironmentProblem(f"{binary.name}: this commit has no directory {binary.folder}")
         if not binary.build and not (root / binary.path).exists():
-            raise EnvironmentProblem(f"{binary.name}: this commit has no {binary.path}")
+            binary = structs.replace(
+                binary, path=str(self.repository.path_before_move(Path(binary.path), commit, self.recipe.commit))
+            )
+            if not (root / binary.path).exists():
+                raise EnvironmentProblem(f"{binary.name}: this commit has no {binary.path}")
         marker_env = self.worktrees.marker_env
         built = build(
             structs.replace(binary, pass_on=(*binary.pass_on, *marker_env)),

@@ -99,6 +99,15 @@ class SourceRepository:
         options = ("-r", "-z", "--name-only", "--find-renames=100%", f"--diff-filter={only}")
         return self._git_output("diff-tree", *options, old.id, new.id, "--").split("\0")[:-1]
 
+    def path_before_move(self, path: Path, old: Commit, new: Commit) -> Path:
+        """Return where ``old`` has a file or directory of ``new``, or the same path unless all moved files agree on that."""
+        options = ("-r", "-z", "--name-status", "--find-renames", "--diff-filter=R")
+        fields, origins = self._git_output("diff-tree", *options, old.id, new.id, "--").split("\0"), set()
+        for before, after in zip(map(Path, fields[1::3]), map(Path, fields[2::3]), strict=True):
+            if after.is_relative_to(path):
+                origins |= {one for one in (before, *before.parents) if one / after.relative_to(path) == before}
+        return origins.pop() if len(origins) == 1 else path
+
     def was_edited(self, path: str, old: Commit, new: Commit) -> bool:
         """Return whether a file's content changed between two commits after it was added, even under another name."""
         options = ("--follow", "--format=", "--name-status", f"{old.id}..{new.id}")

@@ -77,7 +77,7 @@ class InputFinder:
 
         With equal builds nothing runs, so every change counts unless the builds are known to hold all the code.
         """
-        named, found = set(self._named_paths()), set[str]()
+        named, found = {path for path in self._named_paths() if not self._is_interpreter(Path(path))}, set[str]()
         built = self._builds.with_binaries_of(self._environment, commit).binaries
         imported, provided, mentioned, above = set[str](), set[str](), set[str](), set[str]()
         for binary in (one for one in self._recipe.varied if one.native == "any"):
@@ -107,6 +107,13 @@ class InputFinder:
         for path in self._with_included_files(named):
             found |= self._changed & {path} | self._changes_at(path) | self._changes_beside(path)
         return found
+
+    def _is_interpreter(self, path: Path) -> bool:
+        """Return whether a path is a program of the user's virtual environment, whose imports are checked separately."""
+        is_built = any(binary.build and path.is_relative_to(binary.path) for binary in self._recipe.varied)
+        is_copied_script = any(Path(one).name == path.name for one in self._relevant)
+        is_in_venv = path.parent.name == "bin" and (self._root / path.parent.parent / "pyvenv.cfg").exists()
+        return is_in_venv and not is_built and not is_copied_script
 
     def _reads_shared_output(self, generated: Collection[Path]) -> bool:
         """Return whether members use build output that all commits share: in the checkout, or outside the repository."""

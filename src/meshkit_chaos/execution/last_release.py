@@ -14,6 +14,7 @@ from msgspec import structs
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.commit_builds.build_cache import BuildCache, derive_recipe
 from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.dependency_lists import DEPENDENCY_HINT, find_replaced_dependencies
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, InputFinder, list_changes
 from meshkit_chaos.commit_builds.python_imports import IMPORT_HINT, find_imports_outside_builds
@@ -64,9 +65,7 @@ def with_last_release(description: EnvironmentDescription) -> EnvironmentDescrip
             builds = BuildCache(cache, recipe, worktrees=worktrees, clock=SystemClock(), report=logger.info)
             new = at_version(description, "new")
             images = load_driver(new).build_images(new, str) if recipe.builds_images(repository) else {}
-            return _with_first_different(
-                description, tags, builds, _hash_binaries(new), images, edited=repository.uncommitted_paths()
-            )
+            return _with_first_different(description, tags, builds, _hash_binaries(new), images, is_checkout=True)
 
     try:
         return retry_while_busy(build, _CACHE_WAIT)
@@ -103,14 +102,14 @@ def _with_first_different(
     digests: Mapping[str, str],
     images: Mapping[str, str],
     *,
-    edited: Collection[str] = (),
+    is_checkout: bool = False,
 ) -> EnvironmentDescription:
     """Choose the first release in which the members have other binaries or images than the new version."""
-    used = binaries_used_by(*description.members)
+    used, edited = binaries_used_by(*description.members), builds.repository.uncommitted_paths() if is_checkout else []
     for tag in tags:
         commit = builds.repository.commit(f"refs/tags/{tag}")
         build = builds.require_build(commit)
-        if edited and _is_stamped_checkout(builds, tag, commit):
+        if is_checkout and _is_stamped_checkout(builds, tag, commit):
             logger.info(f"skipping the release {tag}, which differs from your checkout only in version stamps or documents")
             continue
         _require_complete_build(builds, tag, commit, edited)
@@ -129,7 +128,9 @@ def _with_first_different(
 
 def _is_stamped_checkout(builds: BuildCache, tag: str, release: Commit) -> bool:
     """Return whether the checkout is this release in spite of its edits, so that an upgrade from it would test nothing."""
-    if builds.repository.differing_paths(release, builds.recipe.commit):
+    sources = [binary.path for binary in builds.recipe.varied if not binary.build]  # their digests never differ by chance
+    committed = builds.repository.differing_paths(release, builds.recipe.commit)
+    if any(not NOT_READ.fullmatch(path) or any(map(Path(path).is_relative_to, sources)) for path in committed):
         return False
     files = find_edited_files(builds.repository.root, tag=tag, commit=release.id, rewritten=builds.known[release.id].rewritten)
     return all(map(NOT_READ.fullmatch, files))
@@ -137,8 +138,16 @@ def _is_stamped_checkout(builds: BuildCache, tag: str, release: Commit) -> bool:
 
 def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edited: Collection[str]) -> None:
     """Raise CannotRun if the members of a release would read newer files from the checkout, and so not be that release."""
-    changed, document = list_changes(builds, release, builds.recipe.commit)[0].union(edited), builds.recipe.document
-    finder = InputFinder(builds, changed - {document}, [Path(document)], only_members=True)
+    recipe, repository = builds.recipe, builds.repository
+    changed = list_changes(builds, release, recipe.commit)[0].union(edited)
+    tests = Path(recipe.folder)
+    in_tests = (
+        path
+        for path in changed
+        if tests != repository.root and "chaos" in tests.name and (repository.root / path).is_relative_to(tests)
+    )
+    newer_tests = {path for path in in_tests if not repository.has_source(Path(path), release)}  # the release has no other
+    finder = InputFinder(builds, changed - newer_tests - {recipe.document}, [Path(recipe.document)], only_members=True)
     if files := sorted(finder.find_inputs(release, has_same_builds=False)):
         raise CannotRun(
             f"the members of {tag} may read {format_list(map(repr, files))} from your checkout, which has changed since",
@@ -148,6 +157,28 @@ def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edite
         raise CannotRun(
             f"the members of {tag} would import {format_list(modules)} from your checkout or an installed copy",
             hint=IMPORT_HINT,
+        )
+    shared = InputFinder(builds, changed, []).find_inputs(release, has_same_builds=False)
+    shared |= {path for path in changed & {recipe.document} if repository.has_source(Path(path), release)}
+    if shared:
+        logger.warning(
+            f"warning: {tag} runs with the current {format_list(map(repr, sorted(shared)))}, whose changes are not tested"
+        )
+    _require_own_dependencies(builds, tag, release, changed)
+
+
+def _require_own_dependencies(builds: BuildCache, tag: str, release: Commit, changed: Collection[str]) -> None:
+    """Raise CannotRun if a release needs other packages than the new version, and no build can supply them."""
+    recipe = builds.recipe
+    lists = find_replaced_dependencies(builds.repository.root, release, recipe.commit, changed)
+    is_source = (
+        all(binary.native == "any" and not binary.build for binary in recipe.varied) and not builds.known[release.id].images
+    )
+    old = settings_of(recipe.environment, "old")
+    if lists and is_source and not (old.vars or old.binaries):  # those may select another Python
+        raise CannotRun(
+            f"{tag} needs other packages ({format_list(map(repr, sorted(lists)))}), but would use the installed ones",
+            hint=f"{DEPENDENCY_HINT}, or select another interpreter with `vars` under `upgrade.from`",
         )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import json
 from collections.abc import Callable, Iterable, Iterator
 from itertools import product
@@ -66,6 +67,8 @@ async def build_relocated_images(
 ) -> dict[str, str]:
     """Build the project's images from relocated paths, and return a lasting image name for each service."""
     model = await project.read_files()
+    if own := await project.read_relocated_files(relocate):
+        _take_build_sections(model, own)
     for build in (service["build"] for service in model["services"].values() if "build" in service):
         build.update({key: relocate(build[key]) for key in ("context", "dockerfile") if key in build})
         others = build.get("additional_contexts") or {}
@@ -80,6 +83,19 @@ async def build_relocated_images(
                 await engine.request("DELETE", f"/images/{name}", allow=GONE_OR_BUSY)
             else:
                 await engine.request("POST", f"/images/{image['Id']}/tag", repo=name)
+
+
+def _take_build_sections(model: ComposeModel, own: ComposeModel) -> None:
+    """Give each service the arguments, target and paths with which a commit's ``own`` files build it."""
+    builds = {name: service["build"] for name, service in own["services"].items() if "build" in service}
+    for name, service in model["services"].items():
+        if current := service.get("build"):
+            renamed = [
+                one
+                for one in builds.values()
+                if all(one.get(key) == current.get(key) for key in ("context", "dockerfile", "target"))
+            ]
+            service["build"] = copy.deepcopy(builds.get(name) or next(iter(renamed), current))
 
 
 async def has_local_base_image(engine: DockerEngine, model: ComposeModel) -> bool:

@@ -92,6 +92,28 @@ class ComposeProject:
             model["services"][name] |= {"image": image, "pull_policy": "never"}
         return model
 
+    async def read_relocated_files(self, relocate: Callable[[str], str]) -> ComposeModel | None:
+        """Return the project as another commit's files describe it, or None if those files are the same or missing."""
+
+        def at_commit(file: Path) -> Path:
+            return moved if (moved := Path(relocate(str(file.absolute())))).is_file() else file.absolute()
+
+        files = [self._folder / file for file in self._settings.files]
+        env_files = [self._folder / file for file in self._settings.env_files]
+        env_files = env_files or list(filter(Path.is_file, [self._directory / ".env"]))
+        if all(at_commit(file).read_bytes() == file.read_bytes() for file in (*files, *env_files)):
+            return None
+        options = (
+            *(f"--file={at_commit(file)}" for file in files),
+            *(f"--env-file={at_commit(file)}" for file in env_files),
+            *(f"--profile={profile}" for profile in self._settings.profiles),
+            f"--project-name={_BUILD_PROJECT}",
+        )
+        try:
+            return await self.read_config((*options, f"--project-directory={self._directory}"))  # it has the untracked files
+        except EnvironmentProblem:
+            return await self.read_config(options)
+
     async def read_config(self, options: tuple[str, ...]) -> ComposeModel:
         model: ComposeModel = json.loads(await self._run(options, ("config", "--format=json")))
         return model
