@@ -112,25 +112,21 @@ def test_redis_loses_only_unsynced_writes_and_only_without_power(sandbox, fault,
 
 
 @NIGHTLY
-def test_etcd_loses_nothing_when_all_members_lose_power(sandbox):
-    """Three members keep every acknowledged write through five power losses in a row."""
+@pytest.mark.parametrize(("no_fsync", "times", "expected"), [("false", 5, "pass"), ("true", 1, "fail")])
+def test_etcd_loses_nothing_when_all_members_lose_power(sandbox, no_fsync, times, expected):
+    """Three members keep every acknowledged write. Without fsync, the pack's workload shows the loss."""
     assert sandbox.command("init", "pack", "--mesh", "etcd")[0] == 0
     with (sandbox.folder / "pack/etcd.yaml").open("a") as environment:
-        environment.write("disk: 256mb\n")
+        environment.write(f"disk: 256mb\nenv: {{ETCD_UNSAFE_NO_FSYNC: '{no_fsync}'}}\n")
     file = yaml.safe_load((sandbox.folder / "pack/chaos-scenarios-data.yaml").read_text())
-    url = "http://${member.host}:${member.port.client}/v3/kv/"
-    # Each number is an etcd key, so the set is the range from "0" to ":".
-    add = {"method": "POST", "url": url + "put?set=${key}", "body": '{"key": "${value.base64}"}'}
-    read = {"method": "POST", "url": url + "range?set=${key}", "body": '{"key": "MA==", "range_end": "Og=="}'}
-    operations = {"add": {"http": add}, "read": {"http": read, "value": {"pattern": '"key":"([^"]+)"', "base64": True}}}
-    file["workloads"] = {"numbers": {"model": "set", "members": "each", "timeout": "1s", "operations": operations}}
+    del file["workloads"]["register"]
     outage = {"fault": "power-loss", "target": {"share": "100%"}, "hold": "500ms"}
-    steps = [{"repeat": 5, "steps": [outage, {"until": "all-healthy", "timeout": "20s"}, {"wait": "1s"}]}]
+    steps = [{"repeat": times, "steps": [outage, {"until": "all-healthy", "timeout": "20s"}, {"wait": "1s"}]}]
     scenario = {"id": "it", "title": "No power", "blast_radius": {"members": 3}, "objectives": [{"consistent": "numbers"}]}
     file |= {"environment": "pack/etcd.yaml", "scenarios": [scenario | {"steps": steps}]}
     (sandbox.folder / "chaos-scenarios.yaml").write_text(yaml.safe_dump(file))
     verdict, findings = run(sandbox)
-    assert verdict == "pass", [one["sentence"] for one in findings.values()]
+    assert verdict == findings["consistent-numbers"]["verdict"] == expected, [one["sentence"] for one in findings.values()]
 
 
 @NIGHTLY

@@ -328,6 +328,12 @@ _TABLE: Final = (
         "and `compare` would run the same file for every commit.",
         bad='command: [python3, "${environment.dir}/app/main.py"]', good='command: [python3, "${binary.app}/main.py"]',
     ),
+    Rule(
+        id="MC147", name="register-hides-loss", severity="warning",
+        reason="`power-loss`, `corrupt-file` and `upgrade` can lose stored data. A register shows that only if it is read "
+        "before it is written again, whereas a set shows every lost value.",
+        bad="objectives: [{consistent: register}]", good="objectives: [{consistent: register}, {consistent: numbers}]",
+    ),
     *OTHER_FILE_RULES,
 )  # fmt: skip
 

@@ -12,6 +12,10 @@ tests:
     expect: {verdict: fail, objective: consistent-register}
 
   - {scenario: leaders-killed, world: {leader back after: 1500ms}, expect: pass}
+  - name: acknowledged keys are lost
+    scenario: leaders-killed
+    world: {leader back after: 1500ms, writes are lost: {from: 2s, for: 1s}}
+    expect: {verdict: fail, objective: consistent-numbers}
   - name: acknowledged writes are lost
     scenario: leaders-killed
     world: {leader back after: 1500ms, writes are lost: {from: 2s, for: 1s}}

@@ -51,6 +51,25 @@ workloads:
           path: succeeded
           equals: true
         fail: '^\{"header"'           # etcd answered, and the comparison was false
+  # A register hides a lost write once it is written again, so this set keeps each number in its own etcd key.
+  # If you rename it, keep the name's length: ${key.base64} must end without padding.
+  numbers:
+    model: set
+    members: each
+    every: 100ms
+    timeout: 400ms
+    operations:
+      add:
+        http:
+          method: POST
+          url: http://${member.host}:${member.port.client}/v3/kv/put
+          body: '{"key": "${key.base64}${value.base64}", "value": "${value.base64}"}'
+      read:                           # "Og==" is ":", the character after "9"
+        http:
+          method: POST
+          url: http://${member.host}:${member.port.client}/v3/kv/range
+          body: '{"key": "${key.base64}", "range_end": "${key.base64}Og=="}'
+        value: {pattern: '"value": ?"([^"]+)"', base64: true}
 
 scenarios:
   - id: follower-frozen
@@ -75,6 +94,7 @@ scenarios:
           - {until: all-healthy, timeout: 20s}
     objectives:
       - {consistent: register}
+      - {consistent: numbers}
 
   - id: leaders-frozen
     title: While one leader after another freezes, none of them returns an old value when it resumes

@@ -6,6 +6,10 @@ probes: {all-healthy: member}
 
 tests:
   - {scenario: new-version, world: {leader back after: 1s}, expect: pass}
+  - name: acknowledged keys are lost
+    scenario: new-version
+    world: {leader back after: 1s, writes are lost: {from: 2s, for: 3s}}
+    expect: {verdict: fail, objective: consistent-numbers}
   - name: acknowledged writes are lost
     scenario: new-version
     world: {leader back after: 1s, writes are lost: {from: 2s, for: 3s}}

@@ -61,6 +61,25 @@ workloads:
           path: succeeded
           equals: true
         fail: '^\{"header"'           # etcd answered, and the comparison was false
+  # A register hides a lost write once it is written again, so this set keeps each number in its own etcd key.
+  # If you rename it, keep the name's length: ${key.base64} must end without padding.
+  numbers:
+    model: set
+    members: each
+    every: 100ms
+    timeout: 400ms
+    operations:
+      add:
+        http:
+          method: POST
+          url: http://${member.host}:${member.port.client}/v3/kv/put
+          body: '{"key": "${key.base64}${value.base64}", "value": "${value.base64}"}'
+      read:                           # "Og==" is ":", the character after "9"
+        http:
+          method: POST
+          url: http://${member.host}:${member.port.client}/v3/kv/range
+          body: '{"key": "${key.base64}", "range_end": "${key.base64}Og=="}'
+        value: {pattern: '"value": ?"([^"]+)"', base64: true}
 
 scenarios:
   - id: new-version
@@ -71,6 +90,7 @@ scenarios:
       - {wait: 6s} # etcd raises the cluster version a few seconds after the last member
     objectives:
       - {consistent: register}
+      - {consistent: numbers}
       - {stay: writes, during: inject, tolerate: 5s}
 
   - id: mixed-leader-killed
@@ -84,6 +104,7 @@ scenarios:
       - {fault: upgrade, id: rest, target: {share: 100%}, between: {until: all-healthy, timeout: 20s}}
     objectives:
       - {consistent: register}
+      - {consistent: numbers}
       - {converge: one-leader, within: 5s, after: crash}
 
   - id: early-rollback
@@ -95,6 +116,7 @@ scenarios:
       - {fault: upgrade, id: back, target: {share: 100%}, with: {to: old}, between: {until: all-healthy, timeout: 20s}}
     objectives:
       - {consistent: register}
+      - {consistent: numbers}
 
   - id: late-rollback
     title: After the whole upgrade, the members can go back to the old version
@@ -105,3 +127,4 @@ scenarios:
       - {fault: upgrade, id: back, target: {share: 100%}, with: {to: old}, between: {until: all-healthy, timeout: 20s}}
     objectives:
       - {consistent: register}
+      - {consistent: numbers}

@@ -3,19 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from typing import Final
 
+from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.scenario.yaml_to_model.indicators import LintContext, find_workload
 from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft
 from meshkit_chaos.yaml_loading.problem_collector import Location
 
+_DATA_LOSING_FAULTS: Final = ("power-loss", "corrupt-file", "upgrade")
+
 
 def lint_workload_objectives(draft: ScenarioDraft, context: LintContext) -> None:
-    """Report an objective on an unknown workload, and one that allows a loss that its model does not measure."""
+    """Report an objective on an unknown workload, and objectives whose models do not measure the loss in question."""
+    models: dict[str, Location] = {}
     for objective, at in zip(draft.scenario.objectives, draft.objectives_at, strict=True):
         workload = find_workload(objective.indicator, context, at=at.child(objective.form)) if objective.on_workload else None
         if workload is not None and objective.within and objective.within.ns and workload.model not in ("set", "queue"):
             message = f"the {workload.model} model does not count lost writes, so `lose` has no effect"
             at.child("lose").report("MC144", message, hint="remove `lose`, or use a workload with `model: set`", of_key=True)
+        if workload is not None:
+            models.setdefault(workload.model, at.child(objective.form))
+    faults = [
+        one.step.fault for one in draft.steps if isinstance(one.step, FaultStep) and one.step.fault in _DATA_LOSING_FAULTS
+    ]
+    if faults and "register" in models and models.keys().isdisjoint({"set", "queue"}):
+        message = f"a register can pass although the {faults[0]} fault loses data, because the next write hides the loss"
+        models["register"].report("MC147", message, hint="also check a workload of the set model", severity="warning")
 
 
 def lint_workload_names(
