@@ -317,6 +317,21 @@ def test_moved_source_directory_is_found_in_an_older_commit(project: MadeUpRepos
     assert "identical" in compare_last_commit(code=0)["sentence"]
 
 
+@pytest.mark.parametrize(("moved_to", "path"), [("src/app", "src"), ("src/app", "src/app"), ("lib", "lib")])
+@pytest.mark.parametrize("new", ["HEAD", "HEAD~1"])
+def test_change_before_a_move_is_compared(project: MadeUpRepository, moved_to: str, path: str, new: str) -> None:
+    """The range may end before the move, or include it."""
+    untrack_chaos_directory(project)
+    project.commit("Break it", {RULES: BROKEN})
+    Path("src").mkdir()
+    project.git("mv", "app", moved_to)
+    project.git("add", "chaos")
+    text = MESH.replace("path: ../app", f"path: ../{path}").replace("}/server.py", f"}}{moved_to.removeprefix(path)}/server.py")
+    project.commit("Move", {"chaos/mesh.yaml": text})
+    result = project.result("compare", "good", new, *FILE, "--for=0s", code=2)
+    assert ("identical" in result["sentence"], "Changes to" in str(result["notes"])) == (False, False), result
+
+
 def test_virtual_environment_of_the_checkout_runs_every_commit(project: MadeUpRepository) -> None:
     """No commit contains it, and removing the worktrees leaves it intact."""
     venv.create(".venv", symlinks=True)

@@ -92,8 +92,11 @@ def _find_superseded_files(runner: CommitRunner, old: Commit, new: Commit, *, ha
         Path(path).name for path in (*repository.differing_paths(old, new, only="A"), *runner.builds.known[old.id].borrowed)
     }
     sources = [binary.path for binary in recipe.varied if not binary.build]
+    sources += [str(one) for path in sources if (one := repository.path_before_move(Path(path), old, new)).parts]
     replaced = repository.lost_paths(old, new, only="D")
-    found = {path for path in replaced if Path(path).name in added and not any(map(Path(path).is_relative_to, sources))}
+    kept = {path for path in replaced if any(map(Path(path).is_relative_to, sources))}
+    kept |= {path for path in replaced if any(repository.has_source(Path(one, path), new) for one in sources)}
+    found = {path for path in replaced if Path(path).name in added} - kept
     # If the builds are equal, an edited script cannot have been used.
     candidates = repository.lost_paths(old, new, only="DM") if has_same_builds else replaced
     return found.union(filter(_BUILD_OR_SETTINGS.fullmatch, candidates))

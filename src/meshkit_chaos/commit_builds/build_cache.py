@@ -138,6 +138,8 @@ def _split_binaries(
     for binary in environment.binaries.values():
         file, directory = folder.resolve() / render(binary.path, values), folder.resolve() / binary.folder
         path = repository.relative_path(file)
+        if path is not None and not binary.build and not repository.has_source(path, commit):
+            path = repository.path_before_move(path, commit, repository.commit("HEAD"))
         build_folder = repository.relative_path(directory) if binary.build else Path()
         if path is None or not (binary.build or repository.has_source(path, commit)):
             fixed.append(structs.replace(binary, path=str(file), sbom=""))
