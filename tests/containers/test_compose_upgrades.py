@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -132,7 +133,7 @@ def containers_of(engine) -> list[tuple]:
 
 
 @nightly
-@pytest.mark.parametrize("killed", ["", "killed", "killed, then compose up"])
+@pytest.mark.parametrize("killed", ["", "killed", "killed, then compose up --detach", "killed, then compose start"])
 def test_a_running_project_gets_its_original_containers_back(corner, engine, tmp_path, digests, killed):
     """If the runner and its watchdog are killed, `recover` does that."""
     with running_project(tmp_path, mesh_of(TWO, STAGING) + "upgrade: {to: {image: 'local/versioned:2'}}", COMPOSE) as compose:
@@ -147,11 +148,13 @@ def test_a_running_project_gets_its_original_containers_back(corner, engine, tmp
                     os.kill(pid, signal.SIGKILL)
             run.ended()
             if "compose" in killed:
-                run_checked(*compose, "up", "--detach")
+                subprocess.run([*compose, *killed.split()[3:]], check=False)
+                assert [one for one in containers_of(engine) if "before-upgrade" in one[0] and one[2] == "running"] == []
             run = corner.start("recover", "mesh", "--wait=1m")
         assert run.ended(within=180) == 0, run.said() + run.printed()
         assert containers_of(engine) == before
         assert engine.shell("staging-node-1", "cat /data/starts") == "1-kept,2-kept,1-kept,"
+        assert "its data was not checked" in run.said() + run.printed()
 
 
 @nightly

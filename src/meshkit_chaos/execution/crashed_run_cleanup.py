@@ -51,6 +51,7 @@ from meshkit_chaos.run.rollback_after_crash import (
     read_events,
     undo_run,
 )
+from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
 from meshkit_chaos.run_journal.completed_run_data import fault_windows
@@ -238,7 +239,11 @@ def _recover_run(
         return RecoveredRun(run=run, left=outcome.left, message=f"still wrong: {'; '.join(outcome.left)}{hint}", seen=True)
     if outcome.accepted:
         return RecoveredRun(run=run, message="accepted the current state; any remaining change stays")
-    return RecoveredRun(run=run, message="rolled back; the environment is clean" if outcome.acted else "nothing to roll back")
+    message = "rolled back; the environment is clean" if outcome.acted else "nothing to roll back"
+    with contextlib.suppress(ChaosError, OSError):  # there may be no journal
+        if any(one.message == DATA_NOT_CHECKED for _, one in read_events(run).of(ev.ProblemNoted)):
+            message += f"; {DATA_NOT_CHECKED}"
+    return RecoveredRun(run=run, message=message)
 
 
 def _find_state_directory(run: Path) -> Path | None:

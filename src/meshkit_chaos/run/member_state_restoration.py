@@ -36,7 +36,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
 )
 from meshkit_chaos.run.owner_changes import OwnerChanges
 from meshkit_chaos.run.process_stability import find_hit_processes, find_unstable_processes
-from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, NOT_RESTORED, restore_first_version
+from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, DATA_NOT_CHECKED, NOT_RESTORED, restore_first_version
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -127,6 +127,8 @@ class MemberRestorer:
         elif upgrades and not self._version_problems:
             interrupted = [member for window in upgrades if window.outstanding for member in window.members]
             self._version_problems = await restore_first_version(self._environment, self._description, interrupted=interrupted)
+            if not self._version_problems:
+                self._record_event(ev.ProblemNoted(where="upgrade", message=DATA_NOT_CHECKED))
         for window in upgrades:
             await self._revert(window.node, window.members, window.undo)
 

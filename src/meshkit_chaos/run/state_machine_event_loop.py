@@ -40,7 +40,7 @@ from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, Sampl
 from meshkit_chaos.run.scenario_prerequisite_checks import check_prerequisites
 from meshkit_chaos.run.state_machine import State, expected_unavailable, step
 from meshkit_chaos.run.unexpected_exits import DeathDetector
-from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, restore_first_version
+from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, DATA_NOT_CHECKED, restore_first_version
 from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal
@@ -448,6 +448,8 @@ class Engine:
         if problems := await restore_first_version(self._environment, self._plan.environment, interrupted=interrupted):
             return (*problems, *(await compare_with_fingerprint(self._environment, self._before))[1])
         self._executor.versions.note_restored()
+        if not any(stored.values()):
+            self.emit(ev.ProblemNoted(where="upgrade", message=f"{DATA_NOT_CHECKED}; a `set` workload can check that"))
         until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
         while (differences := (await self._compare_with_fingerprint())[1]) and self._clock.monotonic_ns() < until:  # noqa: ASYNC110  # the state is polled
             await asyncio.sleep(kind_of(self._plan.environment).look_every_s)

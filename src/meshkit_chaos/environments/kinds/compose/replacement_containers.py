@@ -16,12 +16,15 @@ from meshkit_chaos.environments.kinds.compose.containers import Container, Proje
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE
 from meshkit_chaos.environments.kinds.compose.version_preparation import fetch_image
 from meshkit_chaos.environments.version_overrides import images_at_version
+from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import Version
 from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 _ORIGINAL_ID: Final = "meshkit-chaos.replaces"
 _PARKED_NAME: Final = re.compile(r"(?P<name>.+)-before-upgrade\.(?P<policy>[a-z-]+)\.(?P<retries>\d+)")
+_START_BLOCKER: Final = "blocked-until-meshkit-chaos-recover"
+"""A network that does not exist. Docker cannot start a container that is connected to it, and names it in the error."""
 _IMAGE_DEFAULTS: Final = ("Entrypoint", "Healthcheck", "StopSignal", "User", "WorkingDir")
 _ENDPOINT_SETTINGS: Final = ("Aliases", "DriverOpts", "IPAMConfig", "Links")
 
@@ -59,6 +62,8 @@ class ReplacementContainers:
             self._new_images[member] = (current.facts["Config"]["Image"], current.facts["Image"])
             await self._engine.remove_container(current.id)
             await self._unpark(original)
+        else:
+            await self._unpark(current)
         self._containers.forget_listing()
         await self._containers.all()
         del self._selected[member]
@@ -69,6 +74,7 @@ class ReplacementContainers:
         config = without_image_defaults(original, defaults) | {"Image": image, "HostConfig": _with_same_volumes(original)}
         config["Labels"] |= {_ORIGINAL_ID: original.id, "com.docker.compose.image": image_id}
         endpoints = {name: {key: one.get(key) for key in _ENDPOINT_SETTINGS} for name, one in original.networks.items()}
+        endpoints.pop(_START_BLOCKER, None)
         for endpoint in endpoints.values():  # Docker adds each container's own id
             endpoint["Aliases"] = [alias for alias in endpoint["Aliases"] or () if alias != original.id[:12]]
         mode = original.facts["HostConfig"]["NetworkMode"]
@@ -82,17 +88,24 @@ class ReplacementContainers:
         return copy
 
     async def _park(self, original: Container) -> str:
-        """Free a container's name and return it. Its restart policy is removed, or Docker could run both on the same data."""
+        """Free a container's name and return it. Docker and Compose must not start it beside its copy, on the same data."""
         parked, policy = _PARKED_NAME.fullmatch(original.name), original.facts["HostConfig"]["RestartPolicy"]
         if parked is None:
             await self._rename(
                 original, f"{original.name}-before-upgrade.{policy['Name'] or 'no'}.{policy['MaximumRetryCount']}"
             )
         await self._engine.request("POST", f"{original.path}/update", body={"RestartPolicy": {"Name": "no"}})
+        if original.networks and original.networks.keys().isdisjoint({_START_BLOCKER, "host", "none"}):
+            await self._engine.request(
+                "POST", f"/networks/{_START_BLOCKER}/connect", body={"Container": original.id}, allow=GONE
+            )
         return parked["name"] if parked else original.name
 
     async def _unpark(self, container: Container) -> None:
         if parked := _PARKED_NAME.fullmatch(container.name):
+            if _START_BLOCKER in container.networks:
+                body = {"Container": container.id, "Force": True}
+                await self._engine.request("POST", f"/networks/{_START_BLOCKER}/disconnect", body=body)
             policy = {"Name": parked["policy"], "MaximumRetryCount": int(parked["retries"])}
             await self._engine.request("POST", f"{container.path}/update", body={"RestartPolicy": policy})
             await self._rename(container, parked["name"])
@@ -110,7 +123,17 @@ class ReplacementContainers:
         return structs.replace(old, binary=image, binary_digest=image_id.removeprefix("sha256:"))
 
     async def find_upgraded_members(self) -> tuple[str, ...]:
-        return tuple([name for name, one in (await self._containers.listed()).items() if await self._original_of(one)])
+        """Return the members that have a copy. Raises EnvironmentProblem if an original runs beside its copy."""
+        upgraded = []
+        for name, container in (await self._containers.listed()).items():
+            if original := await self._original_of(container):
+                if original.up:
+                    raise EnvironmentProblem(
+                        f"{original.name} was started, although the new version of {name} has the same volumes",
+                        hint=f"run `docker stop {original.name}`, and check your data",
+                    )
+                upgraded.append(name)
+        return tuple(upgraded)
 
     async def finish(self) -> None:
         """Remove the originals of the members that keep the new version, and restore those whose copy is gone."""

@@ -16,6 +16,7 @@ from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import InjectNode, Plan
 from meshkit_chaos.plan.step_compiler import fault_steps
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 
 
 async def find_restart_risks(
@@ -113,6 +114,11 @@ def _describe_risks(
         )
     if not _may_restart(plans):
         return
+    if any(has_upgrade(plan.scenario) for plan in plans):
+        yield (
+            "an upgraded member gets a new container, and loses what it writes outside volumes and bind mounts. Do not run "
+            "`compose up`, `start` or `restart` until the first version is restored or the new one is accepted"
+        )
     stops = exits or any(uses_action(plan, "kill") or uses_action(plan, "stop") for plan in plans)
     if stops and (names := list(filter(may_take_an_address, containers))):
         yield (
