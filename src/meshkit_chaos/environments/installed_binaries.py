@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Mapping
 from pathlib import Path
 
+from msgspec import UNSET, UnsetType
+
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
@@ -66,6 +68,12 @@ async def require_unchanged_binaries(spec: MemberSpec, binaries: Mapping[str, Bi
 def main_binary(spec: MemberSpec, binaries: Mapping[str, BinaryFacts]) -> BinaryFacts | None:
     """Return the first binary that a member uses, if there is one."""
     return binaries.get(next(iter(spec.builds), spec.binary))
+
+
+def other_binaries(spec: MemberSpec, binaries: Mapping[str, BinaryFacts]) -> tuple[BinaryFacts, ...] | UnsetType:
+    """Return the binaries that a member uses besides its first one."""
+    main = main_binary(spec, binaries)
+    return tuple(binaries[name] for name in copies_of(spec) if binaries.get(name, main) is not main) or UNSET
 
 
 def build_digest(spec: MemberSpec, binaries: Mapping[str, BinaryFacts]) -> str:

@@ -14,7 +14,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from meshkit_chaos.durable_files import write_durably
-from meshkit_chaos.environments.installed_binaries import build_digest, container_digest, main_binary
+from meshkit_chaos.environments.installed_binaries import build_digest, container_digest, main_binary, other_binaries
 from meshkit_chaos.environments.shared_template_variables import environment_values, joined_values
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.environments.version_overrides import at_version, settings_of
@@ -114,7 +114,9 @@ class InstalledVersions:
         state, spec = self.state_of(old.name, "new"), self.spec_of(old.name, "new")
         if state is None or spec is None:
             return old
-        new = structs.replace(old, pid=0, executable=main_binary(spec, state.binaries))
+        new = structs.replace(
+            old, pid=0, executable=main_binary(spec, state.binaries), other_executables=other_binaries(spec, state.binaries)
+        )
         if image := spec.values.get(IMAGE_NAME):
             digest = container_digest(spec, state, image, spec.values[IMAGE_DIGEST])
             return structs.replace(new, binary=old.binary if spec.builds else image, binary_digest=digest)

@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
+from meshkit_chaos.environments.kinds.driver import load_driver
+from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.native_builds import read_build_report
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
 from meshkit_chaos.gate.system_inputs import named_files_digest
 from meshkit_chaos.git import run_git
 from meshkit_chaos.logs import logger
+from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 
 
 def find_other_checkout(environment: EnvironmentDescription, commit: str, built: Path | None) -> str:
@@ -20,7 +26,9 @@ def find_other_checkout(environment: EnvironmentDescription, commit: str, built:
     source = read_build_report(built).commit if built is not None else ""
     if tree_hash(source, Path()) in ("", tree):
         is_elsewhere = tree_hash(head, Path()) not in ("", tree)
-        source = head if is_elsewhere and named_files_digest(environment, head) != named_files_digest(environment, tree) else ""
+        source = head if is_elsewhere and _uses_other_files(environment, head, tree) else ""
+    if not source and _has_changes(_source_paths(environment), tree):
+        logger.warning(f"warning: this run is labelled commit={commit}, but its `binaries` have uncommitted changes")
     if not source or (source == head and run_git(Path(), "diff", "--quiet", tree, "--").returncode == 0):
         return ""  # in the second case, the commit's files were restored by hand
     logger.warning(
@@ -28,3 +36,28 @@ def find_other_checkout(environment: EnvironmentDescription, commit: str, built:
         "to test the labelled commit, check it out first"
     )
     return source
+
+
+def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str) -> bool:
+    """Return whether the members run or read files that differ between the checkout and a tree."""
+    if named_files_digest(environment, head) != named_files_digest(environment, tree):
+        return True
+    paths = _source_paths(environment)
+    if is_deployed(environment):
+        with suppress(CannotRun):  # the deployment reports it
+            project = load_driver(environment).find_sources(environment)
+            paths += (*project.contexts, *project.dockerfiles) if project.built_members else ()
+            paths += project.member_mounts
+    return _has_changes(paths, tree)
+
+
+def _source_paths(environment: EnvironmentDescription) -> list[Path]:
+    """Return the files and directories under ``binaries`` that the system uses without a build."""
+    used, folder = binaries_used_by(*environment.members, *environment.dependencies), Path(environment.path).parent
+    sources = (one for name, one in environment.binaries.items() if name in used and not one.build)
+    return [folder / expand_variables(environment, one.path) for one in sources]
+
+
+def _has_changes(paths: Iterable[Path], tree: str) -> bool:
+    """Return whether tracked files differ from a tree. Each path has its own query, because one may be outside the checkout."""
+    return any(run_git(Path(), "diff", "--quiet", tree, "--", f":(literal){path.resolve()}").returncode == 1 for path in paths)

@@ -14,6 +14,7 @@ from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evidence_collection import Evidence
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.scenario.binary_references import binaries_used_by
 
 
 def with_companions(subject: Subject, evidence: Evidence, sources: ScenarioSources) -> Subject:
@@ -42,4 +43,5 @@ def _companion_names(result: PastScenario, sources: ScenarioSources) -> Iterator
     environment = record.environments.get(result.scenario) if record is not None else None
     declared = {one.digest for run in result.runs for one in run.executables}
     if environment is not None:
-        yield from (one.name for one in environment.others if one.name in programs and programs[one.name] not in declared)
+        others = (one for one in environment.others if len(binaries_used_by(one)) < 2)  # several have a combined digest
+        yield from (one.name for one in others if one.name in programs and programs[one.name] not in declared)

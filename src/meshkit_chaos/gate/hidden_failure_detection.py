@@ -15,6 +15,7 @@ from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.policy_data_model import Match
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.native_binaries.directory_content import combine_digests
 
 
 class AttributedFailure(Struct, frozen=True, kw_only=True):
@@ -131,5 +132,11 @@ def same_binary_failure(result: PastScenario, what: str = "binaries") -> Attribu
 
 
 def _executable_digests(result: PastScenario) -> frozenset[str]:
-    """Return the digest of each declared executable that a result deployed."""
-    return frozenset(one.digest for run in result.runs for one in run.executables)
+    """Return the digest of each declared executable that a result deployed.
+
+    If those are only a part of what the members ran, as beside an image under test, the members' digests count too.
+    """
+    declared = frozenset(one.digest for run in result.runs for one in run.executables)
+    running = {digest for run in result.runs for digest in run.binaries.values()}
+    is_partial = declared and running.isdisjoint({*declared, combine_digests(declared), ""})
+    return declared | running if is_partial else declared

@@ -234,7 +234,7 @@ A field at its default is left out of the digest, so that stored digests stay va
 def deployed_executables(record: Record) -> tuple[BinaryFacts, ...]:
     """Return the environment's binaries as verified at deployment, each once, sorted by name."""
     members = members_under_test(record) or ()
-    found = {member.executable.name: member.executable for member in members if member.executable is not None}
+    found = {one.name: one for member in members for one in member.executables}
     return tuple(found[name] for name in sorted(found))
 
 

@@ -387,8 +387,11 @@ def _build_run_facts(run: RunReport) -> tuple[tuple[str, str], ...]:
 def _describe_executables(run: RunReport) -> dict[str, str]:
     """Return a description of each verified binary that a run deployed, by digest."""
     members = members_under_test(run.record) or ()
-    found = [member.executable for member in members if member.executable is not None]
-    return {facts.digest: f"{facts.digest}, {summarise_binary(facts)}" for facts in found}
+    return {
+        member.binary_digest: f"{member.binary_digest}, {'; '.join(map(summarise_binary, member.executables))}"
+        for member in members
+        if member.executables and member.binary_digest
+    }
 
 
 def _group_members_by_digest(binaries: dict[str, str]) -> list[tuple[str, str]]:

@@ -91,8 +91,9 @@ class DeployIntended(Event, frozen=True, kw_only=True, tag="deploy.intended"):
 class MemberUp(Struct, frozen=True, kw_only=True):
     """A member as it was deployed. ``metrics`` is the URL that is scraped, or empty.
 
-    ``executable``: the result of verifying the member's binary, if the environment defines one. ``dependency``: this is a
-    service that the members need, and not a member itself.
+    ``executable``: the result of verifying the member's binary, if the environment defines one. ``other_executables``: the
+    same for any further binaries that it uses. ``dependency``: this is a service that the members need, and not a member
+    itself.
     """
 
     name: str
@@ -102,7 +103,12 @@ class MemberUp(Struct, frozen=True, kw_only=True):
     configuration_digest: str
     metrics: str = ""
     executable: BinaryFacts | None = None
+    other_executables: tuple[BinaryFacts, ...] | UnsetType = UNSET
     dependency: bool = False
+
+    @property
+    def executables(self) -> tuple[BinaryFacts, ...]:
+        return (self.executable, *(self.other_executables or ())) if self.executable else ()
 
 
 class DeployDone(Event, frozen=True, kw_only=True, tag="deploy.done"):

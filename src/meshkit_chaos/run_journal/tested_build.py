@@ -20,12 +20,13 @@ def members_under_test(record: Record) -> tuple[ev.MemberUp, ...] | None:
 def describe_versions(event: ev.VersionsIdentified) -> str:
     """Describe the builds that differ between the versions of an upgrade, as in ``from node 1a2b… to node 3c4d…``."""
 
+    def name(member: ev.MemberUp) -> str:
+        several = "+".join(one.name for one in member.executables) if member.other_executables else ""
+        return several or re.sub(":[0-9a-f]{64}$", "", member.binary)
+
     def builds(members: Iterable[ev.MemberUp]) -> str:
         return " and ".join(
-            dict.fromkeys(
-                f"{re.sub(':[0-9a-f]{64}$', '', one.binary)} ({one.binary_digest[:12] or 'digest not known yet'})"
-                for one in members
-            )
+            dict.fromkeys(f"{name(one)} ({one.binary_digest[:12] or 'digest not known yet'})" for one in members)
         )
 
     pairs = list(zip(event.old, event.new, strict=True))

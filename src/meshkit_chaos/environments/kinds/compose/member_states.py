@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from meshkit_chaos.environments.installed_binaries import container_digest, copies_of, main_binary
+from meshkit_chaos.environments.installed_binaries import container_digest, copies_of, main_binary, other_binaries
 from meshkit_chaos.environments.kinds.compose.address_retention import addresses_by_network
 from meshkit_chaos.environments.kinds.compose.containers import Container, find_detached_sidecars
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
@@ -48,6 +48,7 @@ def describe_member(environment: EnvironmentState, spec: MemberSpec, container: 
         configuration_digest=state.configuration_digest,
         metrics=spec.metrics,
         executable=main_binary(spec, environment.binaries),
+        other_executables=other_binaries(spec, environment.binaries),
         dependency=spec.dependency,
     )
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from meshkit_chaos.environments import process_lookup_by_marker
-from meshkit_chaos.environments.installed_binaries import copies_of, main_binary
+from meshkit_chaos.environments.installed_binaries import copies_of, main_binary, other_binaries
 from meshkit_chaos.environments.kinds.process.data_directory import make_member_folder, open_log
 from meshkit_chaos.environments.kinds.process.launch_argument_store import LaunchRecords
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import access_hint, account_to_switch_to
@@ -117,6 +117,7 @@ def build_member_up(
         configuration_digest=launches.configuration_digest(running[0]) if running else "",
         metrics=spec.metrics,
         executable=main_binary(spec, binaries),
+        other_executables=other_binaries(spec, binaries),
         dependency=spec.dependency,
     )
 

@@ -1,0 +1,80 @@
+"""Tests for the gate on a system whose members use two source directories, without a build step."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from gate_commands import record
+
+pytestmark = pytest.mark.slow
+ENVIRONMENT = """\
+version: 1
+name: lab
+kind: process
+members: [a]
+binaries: {app: {path: app, native: any}, conf: {path: conf, native: any}}
+env: {CONF: "${binary.conf}"}
+command: [sh, "${binary.app}/main.sh"]
+"""
+SCENARIOS = """\
+version: 1
+environment: lab.yaml
+indicators: {up: {probe: {command: [test, "!", -e, "${member.dir}/broken"], every: 1s}}}
+scenarios:
+  - id: killed
+    title: A member is killed
+    steady_state: {for: 3s, indicators: [up]}
+    steps: [{fault: kill, target: {names: [a]}, hold: 1s}, {wait: 4s}]
+    objectives: [{recover: up, within: 3s, disturbance: optional}]
+"""
+MAIN = '. "$CONF/main.sh"; touch started; exec sleep 600\n'
+BUG = "test -e started && touch broken\n"
+RUN = "run --allow-commands --subject=commit="
+
+
+def write_project(*, broken):
+    Path("lab.yaml").write_text(ENVIRONMENT)
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS)
+    for name, text in {"app": MAIN, "conf": ""}.items():
+        Path(name).mkdir(exist_ok=True)
+        Path(name, "main.sh").write_text(BUG * (name == broken) + text)
+
+
+@pytest.mark.parametrize("broken", ["conf", pytest.param("app", marks=pytest.mark.nightly)])
+def test_a_fix_in_either_directory_makes_a_new_build(team, gate, broken, capsys):
+    """A pass in the fixed checkout does not count for the broken commit."""
+    write_project(broken=broken)
+    bad = team.push()
+    write_project(broken="")
+    fixed = team.push()
+    assert record(RUN + bad) == 0
+    assert "uses binaries or files of commit" in capsys.readouterr().err
+    assert not gate(bad)["open"]
+    team.git("checkout", "--quiet", bad)
+    assert record(RUN + bad) == 1
+    team.git("checkout", "--quiet", fixed)
+    assert record(RUN + fixed) == 0
+    assert "the same binaries failed" not in str(gate(fixed))
+
+
+@pytest.mark.nightly
+def test_a_failure_follows_both_directories_to_another_commit(team, gate, tmp_path):
+    """The newer commit changes neither of them, and passes by luck."""
+    write_project(broken="")
+    Path("conf/main.sh").write_text(f"test ! -e {tmp_path}/lucky && {BUG}")
+    assert record(RUN + team.push()) == 1
+    (tmp_path / "lucky").touch()
+    Path("README.md").write_text("More")
+    assert record(RUN + team.push()) == 0
+    assert "the same binaries failed" in str(gate())
+
+
+@pytest.mark.nightly
+def test_an_uncommitted_fix_gets_a_warning(team, capsys):
+    """The result still counts, because release jobs stamp their version into the source."""
+    write_project(broken="app")
+    bad = team.push()
+    write_project(broken="")
+    assert record(RUN + bad) == 0
+    assert "have uncommitted changes" in capsys.readouterr().err
