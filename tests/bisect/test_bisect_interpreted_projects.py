@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from made_up_repository import MadeUpRepository
 
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, open_commit_runner
@@ -332,6 +333,22 @@ def test_change_before_a_move_is_compared(project: MadeUpRepository, moved_to: s
     assert ("identical" in result["sentence"], "Changes to" in str(result["notes"])) == (False, False), result
 
 
+@pytest.mark.parametrize("other", ["next", "app/v2", "."])
+@pytest.mark.parametrize("has_chaos", [True, False])
+def test_switch_to_another_existing_directory_gets_no_all_clear(project: MadeUpRepository, other: str, has_chaos: bool) -> None:
+    """Each commit is built from its own path. A commit without an environment file has none, which is reported."""
+    if not has_chaos:
+        untrack_chaos_directory(project)
+    files = {f"{other}/server.py": Path("app/server.py").read_text(), f"{other}/restart_rules.py": BROKEN}
+    old = project.commit("Add a rewrite", files)
+    project.git("add", "chaos")
+    project.commit("Prepare", {"README.md": "Soon"})
+    project.commit("Switch", mesh(app=f"path: ../{other}"))
+    result = project.result("compare", old, "HEAD", *FILE, "--for=0s", code=2)
+    assert ("starts the members" in str(result["notes"])) is not has_chaos
+    assert "identical" not in result["sentence"] or not has_chaos
+
+
 def test_virtual_environment_of_the_checkout_runs_every_commit(project: MadeUpRepository) -> None:
     """No commit contains it, and removing the worktrees leaves it intact."""
     venv.create(".venv", symlinks=True)
@@ -341,3 +358,23 @@ def test_virtual_environment_of_the_checkout_runs_every_commit(project: MadeUpRe
     assert "not compared" not in str(result["notes"])
     assert sum("deploy.done" in one.read_text() for one in Path("chaos-compare").rglob("journal.jsonl")) == 2
     assert Path(".venv/bin/python").exists()
+
+
+@pytest.mark.parametrize(
+    ("command", "note"),
+    [
+        (["compare", "v1.1", "HEAD"], "from v1.1, which may itself cause a difference"),
+        (["compare", "HEAD~1", "HEAD"], "All builds upgrade from the release v1.1."),
+        (["bisect", "--good=v1.1", "--bad=HEAD"], "from v1.1, which may itself cause a difference"),
+        (["bisect", "--bad=v1.1", "--good=HEAD"], "All builds upgrade from the release v1.0."),
+    ],
+)
+def test_result_names_the_releases_that_upgrades_start_from(project: MadeUpRepository, command: list[str], note: str) -> None:
+    """A search for a fix keeps one release, or the first commit after the faulty release would seem to be the fix."""
+    scenarios = yaml.safe_load(Path(FILE[1]).read_text())
+    scenarios["scenarios"][0]["steps"].insert(0, {"fault": "upgrade", "target": {"count": 1}})
+    project.commit("Test upgrades", mesh(more="upgrade: {from: last-release}") | {FILE[1]: json.dumps(scenarios)})
+    for tag in ("v1.0", "v1.1", "other"):
+        project.git("tag", tag)
+        project.commit("Change", {"app/after.py": f"# {tag}"})
+    assert note in str(project.result(*command, *FILE, "--for=0s", code=2)["notes"])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
 from meshkit_chaos.bisect.commit_run_store import TrialStore
@@ -87,7 +87,8 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
     history = repository.load_range(good, bad)
     old, new = history.commits[0], history.commits[-1]
     name = failure.failed.scenario if failure else search.name
-    with open_commit_runner(options, repository, selection_filter([name or "*"]), documents_of=new) as runner:
+    with open_commit_runner(options, repository, selection_filter([name or "*"]), documents_of=new) as opened:
+        runner = replace(opened, release_of=old if history.seeks_fix else None)  # releasing a faulty commit fixes no upgrade
         scenario = _select_scenario(runner, name)
         settings = _build_search_settings(scenario, search, failure)
         runner.check_permitted([scenario])
@@ -111,11 +112,14 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
             share=search.share,
             limit=search.limit,
         )
-        untested, borrowed = ["The changes outside the builds were not checked."], []
+        untested, build_notes = ["The changes outside the builds were not checked."], []
         try:
             for end in (bad, good):
                 runner.builds.require_build(end)
-            untested, borrowed = describe_untested_changes(runner, old, new), list(runner.describe_borrowed_files(old))
+            untested, build_notes = (
+                describe_untested_changes(runner, old, new),
+                [*runner.describe_borrowed_files(old), *runner.describe_releases([scenario], old, new)],
+            )
             for note in untested:
                 logger.warning(f"warning: {note}")
             stopped = bisection.run_search(runs=search.runs, time_budget=search.time_budget)
@@ -125,7 +129,7 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
         branch = failure.failed.subject.get("branch", "") if failure else ""
         result = bisection.result(
             branch=branch,
-            notes=[*borrowed, *_result_notes(edits, failure, stopped)],
+            notes=[*build_notes, *_result_notes(edits, failure, stopped)],
             untested=untested,
             documents_changed=bool(edits),
         )

@@ -31,6 +31,7 @@ from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.commit_builds.worktrees import open_worktrees
 from meshkit_chaos.environments.command_allowlist import CommandUse, reject_commands
 from meshkit_chaos.environments.shared_template_variables import with_variables
+from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.crashed_run_cleanup import find_runs_to_recover
 from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunObservers, compute_environment_class
@@ -46,6 +47,7 @@ from meshkit_chaos.input_files import (
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan.cordon_permission import find_cordoning_scenarios
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.run.rollback_after_crash import RecoveryOptions, undo_run
 from meshkit_chaos.run.signals import latch_signals
@@ -87,7 +89,8 @@ class CommitOptions:
 class CommitRunner:
     """A runner that builds a commit and runs a scenario against that build.
 
-    ``documents`` lists the scenario and environment files that the repository tracks, as paths from its root.
+    ``documents`` lists the scenario and environment files that the repository tracks, as paths from its root. Each commit
+    upgrades from its own last release, or from that of ``release_of`` if that is set.
     """
 
     options: CommitOptions
@@ -95,6 +98,7 @@ class CommitRunner:
     environment: EnvironmentDescription
     documents: tuple[Path, ...]
     builds: BuildCache
+    release_of: Commit | None = None
 
     def check_permitted(self, scenarios: Sequence[Scenario]) -> None:
         """Raise CannotRun if a secret is missing, or if the user has not allowed a build or scenario command.
@@ -128,6 +132,24 @@ class CommitRunner:
         ):
             yield f"{commit.short} lacks {format_list(names)}, so it was built with the newest version."
 
+    def describe_releases(self, scenarios: Sequence[Scenario], old: Commit, new: Commit) -> Iterator[str]:
+        """Yield a note on the releases from which two commits upgrade, if a scenario starts with the last release."""
+        if not any(map(has_upgrade, scenarios)) or not settings_of(self.environment, "old").release:
+            return
+        with suppress(CannotRun):  # the runs report it
+            found = (
+                with_release_before(self.environment, commit=self.release_of or one, builds=self.builds) for one in (old, new)
+            )
+            first, second = (one_line(settings_of(one, "old").release) for one in found)
+            yield (
+                f"All builds upgrade from the release {first}."
+                if first == second
+                else (
+                    f"{old.short} upgrades from the release {first}, and {new.short} from {second}, which may itself cause a "
+                    f"difference. To rule that out, set `upgrade.from` to `{{release: {first}}}`."
+                )
+            )
+
     def run(self, scenario: Scenario, commit: Commit, *, aim: InjectionPoint, purpose: TrialPurpose) -> CommitTrial:
         """Run a scenario once against a commit's build, record the run as usual, and return its result.
 
@@ -135,7 +157,7 @@ class CommitRunner:
         Raises CannotRun, EnvironmentDirty, and KeyboardInterrupt after a rollback.
         """
         clock, environment = SystemClock(), self.builds.with_binaries_of(self.environment, commit)
-        release = partial(with_release_before, commit=commit, builds=self.builds)
+        release = partial(with_release_before, commit=self.release_of or commit, builds=self.builds)
         name, start_ns = ulid(clock), clock.monotonic_ns()
         out = self.options.out / RECORDS / name
         note_results_directory(out)

@@ -148,6 +148,7 @@ def _compare_builds(
         return nothing_to_run("both commits produce identical binaries")
     for note in untested:
         logger.warning(f"warning: {note}")
+    notes += tuple(runner.describe_releases(scenarios, comparison.base, comparison.head))
     trials, stopped = _run_pairs(runner, scenarios, comparison)
     found = find_differences(
         trials, {one.id: [item.id for item in one.objectives if not item.informational] for one in scenarios}

@@ -28,6 +28,7 @@ from meshkit_chaos.gate.system_inputs import system_settings
 from meshkit_chaos.input_files import load_environment_if_valid, named_environment_file, read_document
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.text_formatting import format_list
 
 _BUILD_OR_SETTINGS: Final = re.compile(
@@ -51,7 +52,7 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             "files from outside a build. List their directory under `binaries` and use it only as ${binary.NAME}, or use "
             "`meshkit-chaos run` on each commit."
         )
-    if documents and (_launch_settings(runner, old) or _launch_settings(runner, first)) != _launch_settings(runner, new):
+    if documents and _has_other_launch_settings(runner, old, first, new):
         sentences.append(
             f"Changes to how {recipe.document} starts the members are not compared, because all runs use one version of that "
             "file. To test them, use `meshkit-chaos run` on each commit."
@@ -109,19 +110,33 @@ def describe_unreferenced_changes(runner: CommitRunner, old: Commit, new: Commit
     return [f"This assumes that members do not read {names} from your checkout."] if changed else []
 
 
-def _launch_settings(runner: CommitRunner, commit: Commit) -> object:
-    """Return a value that is equal for commits whose environment files start the same programs in the same way."""
+def _has_other_launch_settings(runner: CommitRunner, old: Commit, first: Commit, new: Commit) -> bool:
+    """Return whether ``new`` starts the members differently. If ``old`` has no environment file, that of ``first`` counts."""
+    repository, recipe = runner.builds.repository, runner.builds.recipe
+    own, after = _load_environment(runner, old), _load_environment(runner, new)
+    before = own or _load_environment(runner, first)
+    if before is None or after is None:
+        return before is not after
+    # Without its own version of that file, a commit is built from the newest paths.
+    has_own_paths = own is not None and own.path.endswith(f"/{recipe.document}")
+    assumed = {one.name for one in recipe.varied if not has_own_paths and repository.has_source(Path(one.path), old)}
+    return _launch_settings(runner, before, assumed) != _launch_settings(runner, after, assumed)
+
+
+def _load_environment(runner: CommitRunner, commit: Commit) -> EnvironmentDescription | None:
     with runner.builds.worktrees.checked_out(commit, purpose="build") as root:
         scenarios, named = runner.builds.repository.tracked_path(runner.options.file, commit), None
         if scenarios and not runner.options.environment:  # that commit's scenario file may name another environment
             with suppress(DocumentError):
                 named = named_environment_file(root / scenarios, read_document(root / scenarios))
-        found = load_environment_if_valid(named or root / runner.builds.recipe.document)
-    if found is None:
-        return None
+        return load_environment_if_valid(named or root / runner.builds.recipe.document)
+
+
+def _launch_settings(runner: CommitRunner, found: EnvironmentDescription, assumed_paths: set[str]) -> object:
+    """Return a value that is equal for environment files that start the same programs in the same way."""
     found = with_variables(found, {name: text for name, text in runner.options.variables.items() if name in found.vars})
-    varied = {binary.name for binary in runner.builds.recipe.varied}
+    varied = {(one.name, bool(one.build)) for one in runner.builds.recipe.varied if one.name not in assumed_paths}
     programs = [word for one in system_programs(found) for word in one.command[:1]]
-    programs += [binary.path + binary.digest for binary in found.binaries.values() if binary.name not in varied]
+    programs += [one.path + one.digest for one in found.binaries.values() if (one.name, bool(one.build)) not in varied]
     joining = found.membership.env if found.membership else None
     return system_settings(found), [expand_variables(found, word) for word in programs], found.settings, joining

@@ -33,7 +33,7 @@ from meshkit_chaos.native_binaries.binary_requirement_verification import host_p
 from meshkit_chaos.native_binaries.build import BuildContext, build
 from meshkit_chaos.native_binaries.directory_content import copy_content, list_build
 from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.scenario.binary_references import binaries_used_by, programs_in_binary
+from meshkit_chaos.scenario.binary_references import binaries_used_by, launch_texts, programs_in_binary
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
 
 _SECRET: Final = re.compile(r"(?i)token|secret|passw|credential|auth|_key$")
@@ -183,10 +183,23 @@ def _binaries_at_commit(
     own = {(one.name, bool(one.build)): {"build": one.build, "path": one.path, "folder": one.folder} for one in varied}
     return [
         structs.replace(one, **own.get((one.name, bool(one.build)), {}))
-        if one.build or not (worktree / one.path).exists()
+        if one.build or not (worktree / one.path).exists() or not _is_same_code(one, varied, recipe.environment, environment)
         else one
         for one in recipe.varied
     ]
+
+
+def _is_same_code(
+    binary: BinaryDescription, earlier: Sequence[BinaryDescription], now: EnvironmentDescription, then: EnvironmentDescription
+) -> bool:
+    """Return whether a path was only widened or narrowed, as from ``app/main.py`` to ``app``, together with the commands."""
+    pattern, path = re.compile(re.escape(f"${{binary.{binary.name}}}") + r"[\w./-]*"), Path(binary.path)
+    uses = [
+        {use for program in one.all_programs for text in launch_texts(program) for use in pattern.findall(text)}
+        for one in (now, then)
+    ]
+    paths = (Path(one.path) for one in earlier if one.name == binary.name)
+    return uses[0] != uses[1] and any(path.is_relative_to(one) or one.is_relative_to(path) for one in paths)
 
 
 def _files_to_borrow(
