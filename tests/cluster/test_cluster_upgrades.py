@@ -85,10 +85,11 @@ def test_a_new_version_that_crashes_fails_and_is_removed(namespace):
     system.assert_nothing_left()
 
 
-def test_an_irreversible_upgrade_blocks_runs_until_it_is_accepted(namespace):
+@pytest.mark.parametrize("steps", [[ALL], [ALL, BACK]])
+def test_an_irreversible_upgrade_blocks_runs_until_it_is_accepted(namespace, steps):
     """Restoring the template would start a rollout of a version that cannot start."""
     new = image(namespace, "one-way")
-    system = start_system(namespace).describe(ALL, upgrade={"to": {"image": new}}, **QUICK)
+    system = start_system(namespace).describe(*steps, upgrade={"to": {"image": new}}, **QUICK)
     assert system.run("run", "--allow-upgrade") == 3, system.output
     assert "the first version could not be restored" in system.output
     assert system.run("run", "--allow-upgrade", "--wait=2m", MESHKIT_CHAOS_STATE=str(system.folder / "elsewhere")) == 2

@@ -127,6 +127,17 @@ def test_a_release_is_built_with_its_own_build_section(corner, tmp_path, digests
     assert "1-kept,2-kept," in (run.folder / "logs/node-1/node-1.log").read_text()
 
 
+@nightly
+@pytest.mark.parametrize(("check", "code"), [("test $$V = 1", 2), ("true", 0), ("false", 0)])
+def test_a_new_version_that_breaks_the_health_check_cannot_pass(corner, tmp_path, digests, check, code):
+    """The environment's own readiness check passes. A health check that never worked is ignored."""
+    health = f"scale: 2, healthcheck: {{test: [CMD, busybox, sh, -c, '{check}'], interval: 500ms, retries: 2}}"
+    write_project(tmp_path, mesh_of(TWO) + "upgrade: {to: {image: 'local/versioned:2'}}", COMPOSE.replace("scale: 2", health))
+    write_scenario(tmp_path, ONE, RECOVERS)
+    run = corner.run("trial")
+    assert (run.ended(within=180), "as unhealthy" in run.said()) == (code, bool(code)), run.said()
+
+
 def containers_of(engine) -> list[tuple]:
     found = map(engine.inspect, engine.docker("ps", "-aq").split())
     return sorted((one["Name"], one["Id"], one["State"]["Status"], one["HostConfig"]["RestartPolicy"]["Name"]) for one in found)
@@ -158,12 +169,13 @@ def test_a_running_project_gets_its_original_containers_back(corner, engine, tmp
 
 
 @nightly
-def test_an_irreversible_upgrade_keeps_the_project_running_until_it_is_accepted(corner, engine, tmp_path, digests):
+@pytest.mark.parametrize("steps", [ALL, f"{ALL}, {BACK}"], ids=["upgrade", "rollback"])
+def test_an_irreversible_upgrade_keeps_the_project_running_until_it_is_accepted(corner, engine, tmp_path, digests, steps):
     """Accepting removes the original containers, but not their data."""
     with running_project(
         tmp_path, mesh_of(TWO, STAGING).replace("60s", "5s") + "upgrade: {to: {image: 'local/versioned:one-way'}}", COMPOSE
     ):
-        write_scenario(tmp_path, ALL, RECOVERS)
+        write_scenario(tmp_path, steps, RECOVERS)
         run = corner.run("trial", "--allow-upgrade")
         assert run.ended(within=180) == 3, run.said()
         assert "fatal: newer data" in run.said()

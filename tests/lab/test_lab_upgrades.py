@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import hashlib
 import json
@@ -16,10 +17,13 @@ import pytest
 from lab_runs import Sandbox, assert_passed, wait_for
 from versioned_servers import ALL, BACK, ONE, URL, starts, write_project, write_server
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.history.result_to_stored_values import deployed_executables
 from meshkit_chaos.input_files import load_environment_if_valid
+from meshkit_chaos.run.owner_changes import OwnerChanges
+from meshkit_chaos.run.rollback_after_crash import RecoveryOptions, read_events, undo_run
 from meshkit_chaos.run_journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -307,6 +311,34 @@ def test_a_restored_version_that_exits_later_is_not_clean(place, seconds, step):
     run = place.run("trial", "--env=web", "--allow-upgrade")
     assert (run.ended(within=120), "exited soon after its start" in run.said()) == (3, True), run.said()
     assert len(place.members()) == 2
+
+
+@nightly
+@pytest.mark.parametrize(("new", "code"), [("one-way", 3), ("old-lasts-4", 1)])
+def test_a_failed_rollback_step_leaves_every_member_running(place, new, code):
+    """The members that the scenario itself has broken get the new version again, unless a restart repairs them."""
+    start_persistent(place, ALL, BACK, {"wait": "6s"}, new=new)
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    assert (run.ended(within=150), len(place.members())) == (code, 2), run.said()
+    assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
+
+
+@nightly
+def test_the_watchdog_keeps_the_versions_after_a_refused_acceptance(place, tmp_path):
+    """The user has asked for the new version, so no member may be downgraded in the background."""
+    start_persistent(place, ALL, new="one-way")
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    assert run.ended(within=90) == 3, run.said()
+    os.kill(run.watchdog, signal.SIGKILL)  # the test makes its next attempt, without the delay
+    broken = place.members()[0].pid
+    Path(f"/proc/{broken}/cwd/values").unlink()
+    Path(f"/proc/{broken}/cwd/values").symlink_to("/absent/values")
+    os.kill(broken, signal.SIGKILL)
+    assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 3
+    before = {member: len(starts(tmp_path, member)) for member in "ab"}
+    options = RecoveryOptions(writer="watchdog", reason="", owner_changes=OwnerChanges(read_events(run.folder)))
+    assert asyncio.run(undo_run(run.folder, SystemClock(), options)).left
+    assert [line for member in "ab" for line in starts(tmp_path, member)[before[member] :] if line.startswith("1 ")] == []
 
 
 def release_source(folder: Path, old: dict[str, str], new: dict[str, str], **keys) -> Path:

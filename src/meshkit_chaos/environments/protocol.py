@@ -336,6 +336,15 @@ class HasSidecars(Protocol):
 
 
 @runtime_checkable
+class ChecksUpgradedHealth(Protocol):
+    """An environment whose own health checks do not decide whether a started member is ready."""
+
+    async def find_unhealthy_upgraded_members(self, within: Duration) -> list[str]:
+        """Return the members that passed their health check with another version, and keep failing it. Never raises."""
+        ...
+
+
+@runtime_checkable
 class HasHealthChecks(Protocol):
     """An environment with its own periodic health checks, whose status is outdated after a pause or a restart."""
 

@@ -22,6 +22,7 @@ from meshkit_chaos.environments.protocol import (
 )
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, lever_name
+from meshkit_chaos.faults.member_action_types import SelectVersion
 from meshkit_chaos.faults.upgrade import UPGRADE
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops, find_crash_suspects
 from meshkit_chaos.run.fault_rollback_verification import (
@@ -46,6 +47,9 @@ UNDO_TIMEOUT_NS: Final = 30 * 10**9
 _POLL_INTERVAL_S: Final = 1.0
 _MIN_READY_TIMEOUT_NS: Final = 3 * 10**9
 """The minimum time that a member gets to become ready again. Its environment may allow more."""
+_UPGRADE_KEPT: Final = "the upgrade was not undone"
+_NEEDS_OWNER: Final = (BROKEN_BY_RESTORING, NOT_RESTORED, _UPGRADE_KEPT)
+"""After one of these problems, the watchdog leaves the members' versions alone."""
 EventRecorder = Callable[[ev.AnyEvent], None]
 
 
@@ -79,7 +83,7 @@ class MemberRestorer:
         self._problems: dict[str, str] = {}
         self._has_ended_fault = False
         verified = record.last(ev.EnvironmentVerified)
-        lasting = (BROKEN_BY_RESTORING,) if owner_changes is None else (BROKEN_BY_RESTORING, NOT_RESTORED)
+        lasting = (BROKEN_BY_RESTORING,) if owner_changes is None else _NEEDS_OWNER
         self._version_problems = tuple(one for one in verified[1].differences if one.startswith(lasting)) if verified else ()
 
     async def restore(self, *, keep_versions: bool = False) -> tuple[str, ...]:
@@ -123,18 +127,28 @@ class MemberRestorer:
     async def _revert_upgrades(self, upgrades: Collection[FaultWindow], *, keep_versions: bool) -> None:
         """Undo an upgrade. Each failed attempt takes a member down, so only ``recover`` makes a second one."""
         if upgrades and keep_versions:  # even if no digest differs, the acceptance must end the upgrade
-            self._version_problems = ("the upgrade was not undone",)
+            self._version_problems = (*self._version_problems, _UPGRADE_KEPT)
         elif upgrades and not self._version_problems:
             interrupted = [member for window in upgrades if window.outstanding for member in window.members]
-            self._version_problems = await restore_first_version(self._environment, self._description, interrupted=interrupted)
+            self._version_problems = await restore_first_version(
+                self._environment, self._description, interrupted=interrupted, rolled_back=self._find_rolled_back()
+            )
             if not self._version_problems:
                 self._record_event(ev.ProblemNoted(where="upgrade", message=DATA_NOT_CHECKED))
         for window in upgrades:
             await self._revert(window.node, window.members, window.undo)
 
+    def _find_rolled_back(self) -> set[str]:
+        """Return the members that the scenario returned to the old version, unless the whole system was restored since."""
+        verified = self._record.last(ev.EnvironmentVerified)
+        if verified and not any(one.startswith(_NEEDS_OWNER) for one in verified[1].differences):
+            return set()
+        calls = (call for _, event in self._record.of(ev.FaultIntended) for call in event.calls)
+        return {call.member for call in calls if isinstance(call, SelectVersion) and call.version == "old"}
+
     async def is_left_to_owner(self) -> bool:
         """Return whether an action was skipped because of a change after the run, and no other fault is active."""
-        gave_up = self._skipped or any(one.startswith((BROKEN_BY_RESTORING, NOT_RESTORED)) for one in self._version_problems)
+        gave_up = self._skipped or any(one.startswith(_NEEDS_OWNER) for one in self._version_problems)
         changed = await self._find_changed_members() if gave_up else None
         return changed is not None and not any(
             state.layers or state.conditions or (name not in self._skipped and (state.paused or not state.up))

@@ -13,7 +13,13 @@ from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.api_gateway_outage_detector import watch_gateway
-from meshkit_chaos.environments.protocol import Environment, HasHealthChecks, ListsProcesses, ReportsIncidents
+from meshkit_chaos.environments.protocol import (
+    ChecksUpgradedHealth,
+    Environment,
+    HasHealthChecks,
+    ListsProcesses,
+    ReportsIncidents,
+)
 from meshkit_chaos.errors import ChaosError, JournalUnwritable
 from meshkit_chaos.faults import CATALOGUE, MemberState, Start
 from meshkit_chaos.indicators import JournalFacts
@@ -406,6 +412,7 @@ class Engine:
             await self._check_members()
         await self._check_members()
         unstable = await self._run_slow_checks(until)
+        await self._check_upgraded_health(until)
         while True:
             await self._await_verified_indicators(until)
             after, differences = await self._compare_with_fingerprint()
@@ -422,6 +429,14 @@ class Engine:
         if restores:
             differences = await self._restore_first_version(differences)
         await self._conclude_verification(differences, unstable=unstable, measured=not restores)
+
+    async def _check_upgraded_health(self, until: int) -> None:
+        """Rule out a pass if a change of version has broken a health check, on which a real rollout would depend."""
+        if isinstance(self._environment, ChecksUpgradedHealth) and not self._state.abort:
+            within = Duration(max(0, until - self._clock.monotonic_ns()))
+            for member in await self._environment.find_unhealthy_upgraded_members(within):
+                message = f"{member} is reported as unhealthy, although its health check passed before its version changed"
+                self.emit(ev.ProblemNoted(where="upgrade", message=message, rules_out_pass=True))
 
     def _is_watching_starts(self) -> bool:
         """Return whether a member that restarted with other data or code may still be reading its data."""
@@ -442,12 +457,14 @@ class Engine:
         if differences and not self._state.abort:  # the restarts would hide them
             self.emit(ev.ProblemNoted(where="upgrade", message="; ".join(differences), rules_out_pass=True))
         await self._stop_measuring()
-        stored, interrupted = await self._workloads.read_stored_values(), self._executor.versions.interrupted
+        stored, versions = await self._workloads.read_stored_values(), self._executor.versions
         # The new version may be down, or may already have lost what the system held before the upgrade.
         stored = {name: added | stored.get(name, set()) for name, added in self._added_before.items()}
-        if problems := await restore_first_version(self._environment, self._plan.environment, interrupted=interrupted):
+        if problems := await restore_first_version(
+            self._environment, self._plan.environment, interrupted=versions.interrupted, rolled_back=versions.rolled_back
+        ):
             return (*problems, *(await compare_with_fingerprint(self._environment, self._before))[1])
-        self._executor.versions.note_restored()
+        versions.note_restored()
         if not any(stored.values()):
             self.emit(ev.ProblemNoted(where="upgrade", message=f"{DATA_NOT_CHECKED}; a `set` workload can check that"))
         until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns

@@ -25,18 +25,23 @@ _ADVICE: Final = "to keep the new version, use `meshkit-chaos recover --accept`"
 
 
 async def restore_first_version(
-    environment: Environment, description: EnvironmentDescription, *, interrupted: Collection[str] = ()
+    environment: Environment,
+    description: EnvironmentDescription,
+    *,
+    interrupted: Collection[str] = (),
+    rolled_back: Collection[str] = (),
 ) -> tuple[str, ...]:
     """Roll back one member at a time, and return the reason if that fails.
 
     The old version may reject data that the new one wrote. The first member that fails therefore gets the new version again,
     and the others are left running. The ``interrupted`` members may have been stopped, but not started with the new version.
+    The scenario itself has returned the ``rolled_back`` members to the old version, with which they may be failing.
     """
     if not isinstance(environment, ChangesVersions):
         return ()
     try:
         upgraded = await environment.member_versions.find_upgraded_members()
-        unready = await _find_unready(environment, description, {*upgraded, *interrupted})
+        unready = await _find_unready(environment, description, {*upgraded, *interrupted, *rolled_back})
         order = (*sorted(unready), *(name for name in upgraded if name not in unready))  # otherwise two members would be down
         identities: dict[str, str] = {}
         for member in order:
@@ -49,7 +54,10 @@ async def restore_first_version(
             else:
                 failures = await _find_exits(environment, identities, watch)
             if failures:
-                await _upgrade_failing_members(environment, description, failures, identities, upgraded)
+                waiting = sorted(unready.difference(upgraded, identities, failures))  # these have failed with it already
+                await _upgrade_failing_members(
+                    environment, description, [*failures, *waiting], identities, {*upgraded, *rolled_back}
+                )
                 return (f"{NOT_RESTORED} ({_ADVICE}): {'; '.join(failures.values())}",)
         await environment.member_versions.finish()
     except EnvironmentProblem as error:

@@ -33,6 +33,8 @@ class VersionTracker:
         self._unidentified: dict[str, EnvironmentProblem] = {}
         self._moved: dict[str, MemberState | None] = {}
         """Each member's state after its last change of version, or None if that change was not confirmed."""
+        self.rolled_back: set[str] = set()
+        """The members that a step has returned to the old version, or tried to."""
 
     @property
     def has_moved_members(self) -> bool:
@@ -85,6 +87,8 @@ class VersionTracker:
             }:
                 raise EnvironmentProblem(f"the version of {call.member} has changed without an upgrade step")
             self._moved[call.member] = None
+            if call.version == "old":
+                self.rolled_back.add(call.member)
 
     def confirm(self, calls: Iterable[LeverCall], states: Mapping[str, MemberState]) -> dict[str, str]:
         """Return a reason for each member that does not run the version that ``calls`` selected."""

@@ -39,7 +39,13 @@ from meshkit_chaos.environments.kinds.compose.fault_requirements import (
     prepare_helper_image,
     uses_action,
 )
-from meshkit_chaos.environments.kinds.compose.health_status import find_unchecked, read_health, wait_until_checked
+from meshkit_chaos.environments.kinds.compose.health_status import (
+    find_unchecked,
+    find_unhealthy,
+    has_passed_a_check,
+    read_health,
+    wait_until_checked,
+)
 from meshkit_chaos.environments.kinds.compose.helper_containers import PROCESS_SIGNALS, HelperContainers
 from meshkit_chaos.environments.kinds.compose.hidden_code import require_visible_code
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
@@ -144,6 +150,7 @@ class ComposeEnvironment:
         self._server = ""
         self._keeps_outside_stops = False
         self._were_healthy: list[str] | None = None
+        self._healthy_before_upgrade: set[str] = set()
         self._restarts_before: dict[str, int] = {}
         self._unchecked: list[str] = []
 
@@ -339,6 +346,8 @@ class ComposeEnvironment:
         await self._lifecycle.finish_stopping(name)
         if (container := await self.containers.require(name)).up:
             return
+        if has_passed_a_check(container):
+            self._healthy_before_upgrade.add(name)
         if self._settings.project:
             await self._replacements.switch(name, version)
         else:
@@ -351,6 +360,9 @@ class ComposeEnvironment:
 
     async def wait_for_health_checks(self) -> None:
         await wait_until_checked(self.containers, self._were_healthy, self._settings.within)
+
+    async def find_unhealthy_upgraded_members(self, within: Duration) -> list[str]:
+        return await find_unhealthy(self.containers, self._healthy_before_upgrade, within)
 
     def started_after(self, member: str) -> int | None:
         return self._starter.started_after.get(member)

@@ -55,6 +55,27 @@ async def wait_until_checked(containers: ProjectContainers, names: Collection[st
                 pending = [name for name in pending if name in found and _is_undecided(_health(found[name]), first[name])]
 
 
+def has_passed_a_check(container: Container) -> bool:
+    """Return whether one of a container's last health checks passed, even if it has stopped since."""
+    return any(one["ExitCode"] == 0 for one in (container.facts["State"].get("Health") or {}).get("Log") or ())
+
+
+async def find_unhealthy(containers: ProjectContainers, names: Collection[str], within: Duration) -> list[str]:
+    """Wait a limited time for the named containers to become healthy, and return those that Docker then calls unhealthy."""
+    now = asyncio.get_running_loop().time
+    deadline = now() + within.seconds
+    with contextlib.suppress(EnvironmentProblem):
+        while names:
+            found = {
+                name: health for name, one in (await containers.all()).items() if name in names and (health := _health(one))
+            }
+            if now() >= deadline:
+                return [name for name, health in found.items() if health["Status"] == "unhealthy" and health["FailingStreak"]]
+            if names := [name for name, health in found.items() if health["Status"] != "healthy"]:
+                await asyncio.sleep(_POLL_INTERVAL_S)
+    return []
+
+
 def _health(container: Container) -> Mapping[str, Any]:
     """Return the health details of a container that Docker is checking, or else an empty mapping."""
     if not container.up or container.paused or not (health := container.facts["State"].get("Health")):

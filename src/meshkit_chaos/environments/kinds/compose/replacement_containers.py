@@ -55,6 +55,8 @@ class ReplacementContainers:
         current = await self._containers.require(member)
         original = await self._original_of(current)
         if version == "new":
+            if original is None and member not in self._new_images:  # the runner that prepared the upgrade is gone
+                await self.prepare(await self._containers.all())
             copy = current if original is not None else await self._create_copy(member, current)
             await self._rename(copy, await self._park(original or current))
         elif original is not None:

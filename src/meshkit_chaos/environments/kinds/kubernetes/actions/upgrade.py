@@ -108,7 +108,9 @@ class PodVersions:
     async def select(self, member: str, version: Version) -> None:
         """Suspend the rollouts of a member's workload, and set the image of its next pod."""
         group = self._scope.mesh.group_of(member)
-        upgrade = (await self._read_records()).get(group) or self._planned[group]
+        upgrade = (await self._read_records()).get(group) or self._planned.get(group)
+        if upgrade is None:  # another process has finished the upgrade
+            return
         if await self._was_changed_outside(group, upgrade):
             raise EnvironmentProblem(f"the image of {group.label} was changed from outside the run")
         record = {"annotations": {_ANNOTATION: msgspec.json.encode(upgrade).decode()}}
