@@ -324,7 +324,7 @@ def test_a_failed_rollback_step_leaves_every_member_running(place, new, code):
 
 
 @nightly
-def test_the_watchdog_keeps_the_versions_after_a_refused_acceptance(place, tmp_path):
+def test_the_watchdog_keeps_the_versions_after_a_refused_acceptance(place, tmp_path, monkeypatch):
     """The user has asked for the new version, so no member may be downgraded in the background."""
     start_persistent(place, ALL, new="one-way")
     run = place.run("trial", "--env=web", "--allow-upgrade")
@@ -336,6 +336,8 @@ def test_the_watchdog_keeps_the_versions_after_a_refused_acceptance(place, tmp_p
     os.kill(broken, signal.SIGKILL)
     assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 3
     before = {member: len(starts(tmp_path, member)) for member in "ab"}
+    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
+    monkeypatch.setattr("tempfile.tempdir", str(place.temporary))
     options = RecoveryOptions(writer="watchdog", reason="", owner_changes=OwnerChanges(read_events(run.folder)))
     assert asyncio.run(undo_run(run.folder, SystemClock(), options)).left
     assert [line for member in "ab" for line in starts(tmp_path, member)[before[member] :] if line.startswith("1 ")] == []
