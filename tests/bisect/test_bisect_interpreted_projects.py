@@ -330,7 +330,7 @@ def test_change_before_a_move_is_compared(project: MadeUpRepository, moved_to: s
     text = MESH.replace("path: ../app", f"path: ../{path}").replace("}/server.py", f"}}{moved_to.removeprefix(path)}/server.py")
     project.commit("Move", {"chaos/mesh.yaml": text})
     result = project.result("compare", "good", new, *FILE, "--for=0s", code=2)
-    assert ("identical" in result["sentence"], "Changes to" in str(result["notes"])) == (False, False), result
+    assert ("identical" in str(result), "Changes to" in str(result["notes"])) == (False, False), result
 
 
 @pytest.mark.parametrize("other", ["next", "app/v2", "."])
@@ -346,7 +346,39 @@ def test_switch_to_another_existing_directory_gets_no_all_clear(project: MadeUpR
     project.commit("Switch", mesh(app=f"path: ../{other}"))
     result = project.result("compare", old, "HEAD", *FILE, "--for=0s", code=2)
     assert ("starts the members" in str(result["notes"])) is not has_chaos
-    assert "identical" not in result["sentence"] or not has_chaos
+    assert "identical" not in str(result) or not has_chaos
+
+
+@pytest.mark.parametrize("how", ["moved", "moved twice", "rewritten", "copied"])
+def test_settings_that_have_a_new_place_get_no_all_clear(project: MadeUpRepository, how: str) -> None:
+    """Both commits are older than that place. A move is followed despite later edits, and anything else is reported."""
+    untrack_chaos_directory(project)
+    old = project.commit("Configure", {"conf/a.ini": "lease = 1"})
+    new = project.commit("Slow down", {"conf/a.ini": "lease = 9"} | ({} if "moved" in how else {"app/more.py": ""}))
+    for move in {"moved": [("conf", "config")], "moved twice": [("conf", "etc"), ("etc", "config")]}.get(how, []):
+        project.git("mv", *move)
+        project.git("commit", "--message=Move")
+    if how == "rewritten":
+        project.git("rm", "conf/a.ini")
+    project.git("add", "chaos")
+    environment = yaml.safe_load(MESH) | {"env": {"CONF": "${binary.conf}"}}
+    environment["binaries"]["conf"] = {"path": "../config", "native": "any"}
+    name = "b.toml" if how == "rewritten" else "a.ini"
+    project.commit("Extend", {f"config/{name}": "other = 1\n" * 30, "chaos/mesh.yaml": json.dumps(environment)})
+    result = project.result("compare", old, new, *FILE, "--for=0s", code=2)
+    assert "identical" not in str(result)
+    assert ("conf/a.ini are not compared" in str(result["notes"])) is ("moved" not in how)
+
+
+@pytest.mark.parametrize("directory", ["chaos/app", "chaos/system/code"])
+def test_source_that_moved_into_the_chaos_directory_is_not_borrowed(project: MadeUpRepository, directory: str) -> None:
+    """An older commit gets the newest chaos/ directory, but must run its own code."""
+    untrack_chaos_directory(project)
+    Path(directory).parent.mkdir(exist_ok=True)
+    project.git("mv", "app", directory)
+    project.git("add", "chaos")
+    project.commit("Move", mesh(app=f"path: ../{directory}") | {f"{directory}/restart_rules.py": BROKEN})
+    assert "identical" not in str(compare_last_commit(code=2))
 
 
 def test_virtual_environment_of_the_checkout_runs_every_commit(project: MadeUpRepository) -> None:

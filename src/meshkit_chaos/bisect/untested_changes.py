@@ -77,6 +77,7 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
     edited |= find_borrowed_output(runner.builds, old)
     if before.borrowed or first != old or not recipe.document:
         edited |= _find_superseded_files(runner, old, new, has_same_builds=before.identity == after.identity)
+    edited |= _find_predecessors(runner, changed)
     edited -= {*map(str, runner.documents), *files}
     if names := format_list(one_line(path) for path in sorted(edited) if not NOT_READ.fullmatch(path)):
         sentences.append(
@@ -84,6 +85,16 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             "start from a commit that has these files, or use `meshkit-chaos run` on each commit."
         )
     return sentences
+
+
+def _find_predecessors(runner: CommitRunner, changed: set[str]) -> set[str]:
+    """Return the changed files that may be earlier versions of a binary which only the checkout has."""
+    repository, recipe = runner.builds.repository, runner.builds.recipe
+    used = binaries_used_by(*system_programs(runner.environment))
+    newer = [Path(one.path) for one in recipe.fixed if one.name in used and repository.relative_path(Path(one.path))]
+    names = {file.name for path in newer for file in (path, *path.rglob("*"))}
+    outside = (path for path in map(Path, changed) if not any(path.is_relative_to(one.path) for one in recipe.varied))
+    return {str(path) for path in outside if newer and (path.name in names or not (repository.root / path).exists())}
 
 
 def _find_superseded_files(runner: CommitRunner, old: Commit, new: Commit, *, has_same_builds: bool) -> set[str]:

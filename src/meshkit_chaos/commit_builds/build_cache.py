@@ -304,6 +304,7 @@ class BuildCache:
         """
         with self.worktrees.checked_out(commit, purpose="build") as root:
             started_ns, binaries = self._clock.monotonic_ns(), _binaries_at_commit(self.recipe, self.repository, commit, root)
+            binaries = [self._follow_move(binary, commit, root) for binary in binaries]  # before newer files fill the gap
             wanted = list(_files_to_borrow(self.recipe, self.repository, commit, root, binaries))
             scripts = (path for binary in binaries for path in find_build_scripts(binary, Path(self.recipe.files_root)))
             missing = [path for path in scripts if path not in wanted and not os.path.lexists(root / path)]
@@ -318,16 +319,20 @@ class BuildCache:
             return self._build_commit(commit, with_newer_scripts=True)
         return structs.replace(result, borrowed=borrowed, seconds=(self._clock.monotonic_ns() - started_ns) / 1e9)
 
+    def _follow_move(self, binary: BinaryDescription, commit: Commit, root: Path) -> BinaryDescription:
+        """Return a binary without a build command at the place where a commit has it."""
+        if binary.build or (root / binary.path).exists() or self.repository.root / binary.path == Path(self.recipe.folder):
+            return binary
+        return structs.replace(
+            binary, path=str(self.repository.path_before_move(Path(binary.path), commit, self.recipe.commit))
+        )
+
     def _build_binary(self, binary: BinaryDescription, commit: Commit, root: Path) -> str:
         """Build and store one binary in a worktree, and return its digest. Raises EnvironmentProblem."""
         if not (root / binary.folder).is_dir():
             raise EnvironmentProblem(f"{binary.name}: this commit has no directory {binary.folder}")
         if not binary.build and not (root / binary.path).exists():
-            binary = structs.replace(
-                binary, path=str(self.repository.path_before_move(Path(binary.path), commit, self.recipe.commit))
-            )
-            if not (root / binary.path).exists():
-                raise EnvironmentProblem(f"{binary.name}: this commit has no {binary.path}")
+            raise EnvironmentProblem(f"{binary.name}: this commit has no {binary.path}")
         marker_env = self.worktrees.marker_env
         built = build(
             structs.replace(binary, pass_on=(*binary.pass_on, *marker_env)),

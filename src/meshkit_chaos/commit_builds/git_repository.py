@@ -100,9 +100,22 @@ class SourceRepository:
         return self._git_output("diff-tree", *options, old.id, new.id, "--").split("\0")[:-1]
 
     def path_before_move(self, path: Path, old: Commit, new: Commit) -> Path:
-        """Return where ``old`` has a file or directory of ``new``, or the same path unless all moved files agree on that."""
+        """Return where ``old`` has a file or directory of ``new``, or the same path unless all moved files agree on that.
+
+        Each move is found in the commit that made it, because git does not recognize a file that has changed much since.
+        """
+        current, until = path, new.id
+        while not self.has_source(current, old):
+            touching = self._git_output("rev-list", "--topo-order", f"{old.id}..{until}", "--", str(current)).split()
+            parents = self.commit(touching[-1]).parents if touching else ()
+            if not parents or (earlier := self._find_origin(current, parents[0], touching[-1])) == current:
+                return self._find_origin(path, old.id, new.id)
+            current, until = earlier, parents[0]
+        return current
+
+    def _find_origin(self, path: Path, old: str, new: str) -> Path:
         options = ("-r", "-z", "--name-status", "--find-renames", "--diff-filter=R")
-        fields, origins = self._git_output("diff-tree", *options, old.id, new.id, "--").split("\0"), set()
+        fields, origins = self._git_output("diff-tree", *options, old, new, "--").split("\0"), set()
         for before, after in zip(map(Path, fields[1::3]), map(Path, fields[2::3]), strict=True):
             if after.is_relative_to(path):
                 origins |= {one for one in (before, *before.parents) if one / after.relative_to(path) == before}

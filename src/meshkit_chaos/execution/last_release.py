@@ -160,11 +160,24 @@ def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edite
         )
     shared = InputFinder(builds, changed, []).find_inputs(release, has_same_builds=False)
     shared |= {path for path in changed & {recipe.document} if repository.has_source(Path(path), release)}
+    shared |= _find_borrowed_sources(builds, release)
     if shared:
         logger.warning(
             f"warning: {tag} runs with the current {format_list(map(repr, sorted(shared)))}, whose changes are not tested"
         )
     _require_own_dependencies(builds, tag, release, changed)
+
+
+def _find_borrowed_sources(builds: BuildCache, release: Commit) -> set[str]:
+    """Return the paths of the members' binaries that a release lacks, and therefore takes from the checkout."""
+    recipe, repository = builds.recipe, builds.repository
+    used = binaries_used_by(*recipe.environment.members)
+    paths = [Path(one.path) for one in recipe.varied if one.name in used and not one.build]
+    untracked = (repository.relative_path(Path(one.path)) for one in recipe.fixed if one.name in used)
+    missing = (
+        one for one in paths if not repository.has_source(repository.path_before_move(one, release, recipe.commit), release)
+    )
+    return {str(path) for path in (*missing, *untracked) if path}
 
 
 def _require_own_dependencies(builds: BuildCache, tag: str, release: Commit, changed: Collection[str]) -> None:
