@@ -129,11 +129,12 @@ def test_a_release_is_built_with_its_own_build_section(corner, tmp_path, digests
 
 @nightly
 @pytest.mark.parametrize(("check", "code"), [("test $$V = 1", 2), ("true", 0), ("false", 0)])
-def test_a_new_version_that_breaks_the_health_check_cannot_pass(corner, tmp_path, digests, check, code):
+@pytest.mark.parametrize("steps", [ONE, f"{ONE}, {{wait: 5s}}, {BACK}"], ids=["upgrade", "rollback"])
+def test_a_new_version_that_breaks_the_health_check_cannot_pass(corner, tmp_path, digests, check, code, steps):
     """The environment's own readiness check passes. A health check that never worked is ignored."""
     health = f"scale: 2, healthcheck: {{test: [CMD, busybox, sh, -c, '{check}'], interval: 500ms, retries: 2}}"
     write_project(tmp_path, mesh_of(TWO) + "upgrade: {to: {image: 'local/versioned:2'}}", COMPOSE.replace("scale: 2", health))
-    write_scenario(tmp_path, ONE, RECOVERS)
+    write_scenario(tmp_path, steps, RECOVERS)
     run = corner.run("trial")
     assert (run.ended(within=180), "as unhealthy" in run.said()) == (code, bool(code)), run.said()
 

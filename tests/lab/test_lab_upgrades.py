@@ -220,6 +220,26 @@ def test_a_failure_behind_a_wrapper_is_credited_to_the_program(place, tmp_path, 
     assert set(run.verdict().binaries.values()) == {digest(Path("/bin/false")) if verdict == "fail" else ""}
 
 
+def add_set_workload(folder: Path) -> None:
+    scenarios = json.loads((folder / "chaos-scenarios.yaml").read_text())
+    operations = {
+        "add": {"http": {"url": URL + "${value}?${key}"}},
+        "read": {"http": {"url": URL + "all?${key}"}, "value": {"pattern": r"(\d+)"}},
+    }
+    scenarios["workloads"] = {"values": {"model": "set", "operations": operations}}
+    scenarios["scenarios"][0]["objectives"].append({"consistent": "values"})
+    (folder / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
+
+
+@nightly
+def test_a_new_version_that_refuses_every_write_cannot_pass(place, tmp_path):
+    """It loses none, but the workload has not tested it."""
+    write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "5s"}, own="1", other="read-only", members=["a"])
+    add_set_workload(tmp_path)
+    run = place.run("trial")
+    assert (run.ended(within=90), "acknowledged after the upgrade" in str(run.verdict().findings)) == (2, True), run.said()
+
+
 def start_persistent(place: Sandbox, *steps: dict, new: str = "2") -> None:
     write_project(place.folder, {"to": OTHER}, *steps, own="1", other=new)
     code, _, err = place.command("env", "up", "web.yaml")
@@ -255,6 +275,8 @@ def test_the_first_version_is_restored_after_the_runner_is_killed(place, tmp_pat
     if lost != "runner":
         code, out, err = place.command("recover", "web")
         assert code == 0, out + err
+    if lost != "journal":
+        assert place.command("recover", str(run.out))[1].count("its data was not checked") == 1
     assert (starts(tmp_path, "a"), starts(tmp_path, "b")) == (["1 - own", "2 1 own", "1 2 own"], ["1 - own"])
     assert len(place.members()) == 2
 
@@ -288,14 +310,7 @@ def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(pla
 def test_the_restored_version_must_work_and_have_its_data(place, tmp_path, new, problem):
     """A ready member is not enough. Only `--accept` clears such a problem."""
     write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "1s"}, own="1", other=new, members=["a"])
-    scenarios = json.loads((tmp_path / "chaos-scenarios.yaml").read_text())
-    operations = {
-        "add": {"http": {"url": URL + "${value}?${key}"}},
-        "read": {"http": {"url": URL + "all?${key}"}, "value": {"pattern": r"(\d+)"}},
-    }
-    scenarios["workloads"] = {"values": {"model": "set", "operations": operations}}
-    scenarios["scenarios"][0]["objectives"].append({"consistent": "values"})
-    (tmp_path / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
+    add_set_workload(tmp_path)
     assert place.command("env", "up", "web.yaml")[0] == 0
     run = place.run("trial", "--env=web", "--allow-upgrade")
     assert (run.ended(within=90), problem in run.said()) == (3 if problem else 0, True), run.said() + run.printed()

@@ -27,6 +27,8 @@ while True:
     with server.accept()[0] as client:
         path = b"".join(client.recv(4096).split()[1:2]).decode().partition("?")[0]
         if path[1:].isdecimal():
+            if VERSION == "read-only":
+                continue
             values.write_text(f"{values.read_text()} {path[1:]}")
         status = 503 if writer == "spoils-data" and path == "/" else 200
         client.sendall(f"HTTP/1.0 {status} OK\\r\\n\\r\\n[{','.join(values.read_text().split())}]".encode())

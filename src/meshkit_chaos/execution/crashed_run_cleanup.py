@@ -114,7 +114,17 @@ def recover(
         for run, environment in targets
     ]
     recovered += _recover_lost_runs(deployed) if deployed is not None else ()
+    finished = (run for run in sorted(Path(target).glob("runs/*/*")) if run not in dict(targets)) if target else ()
+    recovered += (RecoveredRun(run=run, message=DATA_NOT_CHECKED) for run in finished if _has_unchecked_data(run))
     return [*recovered, *(_describe_torn_down_run(run) for run in _find_dirty_runs(target) if run not in dict(targets))]
+
+
+def _has_unchecked_data(run: Path) -> bool:
+    """Return whether the watchdog or ``recover`` has undone a run's upgrade. Neither reads the members' data."""
+    try:
+        return any(one.message == DATA_NOT_CHECKED for _, one in read_events(run).of(ev.ProblemNoted))
+    except (ChaosError, OSError):  # there may be no journal
+        return False
 
 
 def _recover_lost_runs(description: EnvironmentDescription) -> list[RecoveredRun]:
@@ -240,9 +250,7 @@ def _recover_run(
     if outcome.accepted:
         return RecoveredRun(run=run, message="accepted the current state; any remaining change stays")
     message = "rolled back; the environment is clean" if outcome.acted else "nothing to roll back"
-    with contextlib.suppress(ChaosError, OSError):  # there may be no journal
-        if any(one.message == DATA_NOT_CHECKED for _, one in read_events(run).of(ev.ProblemNoted)):
-            message += f"; {DATA_NOT_CHECKED}"
+    message += f"; {DATA_NOT_CHECKED}" if _has_unchecked_data(run) else ""
     return RecoveredRun(run=run, message=message)
 
 

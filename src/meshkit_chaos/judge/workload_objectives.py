@@ -21,6 +21,7 @@ from meshkit_chaos.text_formatting import format_count, format_duration, format_
 
 _SHORTEST_FAULT_NS: Final = 10**9
 """How long a fault counts as active at least. One that is over at once, such as a restart, still has an effect afterwards."""
+_REFUSED_AFTER_UPGRADE: Final = 10
 _LAST_CLAIMS: Final = 10
 _UNANSWERED_CLAIMS: Final = 3
 _NO_CONTENTION: Final = "no client asked a granting member for a lock that another client held"
@@ -176,6 +177,10 @@ def _find_missed_faults(record: Record, workload: Workload, operations: Sequence
         return f"no {model.noun} was acknowledged before the first fault"
     if not any((one.start_ns or 0) <= ended and (one.end_ns is None or one.end_ns >= began) for one in operations):
         return "no operation was sent during the faults; lower the workload's `every`, or hold the faults longer"
+    upgraded = max((one.reverted for one in windows if one.fault == "upgrade" and one.reverted), default=NEVER)
+    later = [one.outcome for one in operations if one.f in model.evidence and (one.start_ns or 0) > upgraded]
+    if len(later) >= _REFUSED_AFTER_UPGRADE and "ok" not in later:
+        return f"no {model.noun} was acknowledged after the upgrade; if the system needs more time, add a `wait` step"
     return ""
 
 

@@ -435,7 +435,7 @@ class Engine:
         if isinstance(self._environment, ChecksUpgradedHealth) and not self._state.abort:
             within = Duration(max(0, until - self._clock.monotonic_ns()))
             for member in await self._environment.find_unhealthy_upgraded_members(within):
-                message = f"{member} is reported as unhealthy, although its health check passed before its version changed"
+                message = f"{member} was reported as unhealthy, although its health check passed before its version changed"
                 self.emit(ev.ProblemNoted(where="upgrade", message=message, rules_out_pass=True))
 
     def _is_watching_starts(self) -> bool:

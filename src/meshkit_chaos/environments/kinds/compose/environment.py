@@ -42,6 +42,7 @@ from meshkit_chaos.environments.kinds.compose.fault_requirements import (
 from meshkit_chaos.environments.kinds.compose.health_status import (
     find_unchecked,
     find_unhealthy,
+    has_failed_its_checks,
     has_passed_a_check,
     read_health,
     wait_until_checked,
@@ -150,7 +151,7 @@ class ComposeEnvironment:
         self._server = ""
         self._keeps_outside_stops = False
         self._were_healthy: list[str] | None = None
-        self._healthy_before_upgrade: set[str] = set()
+        self._healthy_before_upgrade, self._replaced_unhealthy = set[str](), set[str]()
         self._restarts_before: dict[str, int] = {}
         self._unchecked: list[str] = []
 
@@ -348,6 +349,8 @@ class ComposeEnvironment:
             return
         if has_passed_a_check(container):
             self._healthy_before_upgrade.add(name)
+        elif name in self._healthy_before_upgrade and has_failed_its_checks(container):
+            self._replaced_unhealthy.add(name)
         if self._settings.project:
             await self._replacements.switch(name, version)
         else:
@@ -362,7 +365,9 @@ class ComposeEnvironment:
         await wait_until_checked(self.containers, self._were_healthy, self._settings.within)
 
     async def find_unhealthy_upgraded_members(self, within: Duration) -> list[str]:
-        return await find_unhealthy(self.containers, self._healthy_before_upgrade, within)
+        return sorted(
+            self._replaced_unhealthy.union(await find_unhealthy(self.containers, self._healthy_before_upgrade, within))
+        )
 
     def started_after(self, member: str) -> int | None:
         return self._starter.started_after.get(member)

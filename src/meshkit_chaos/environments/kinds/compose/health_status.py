@@ -16,6 +16,7 @@ from meshkit_chaos.slo import CheckResult, Duration
 
 _POLL_INTERVAL_S: Final = 0.5
 _MAX_AWAITED_INTERVAL_NS: Final = 60 * 10**9
+_DEFAULT_RETRIES: Final = 3
 _MIN_TIMEOUT_S: Final = 120
 """With Docker's defaults, a container becomes unhealthy after three checks, 30 s apart."""
 
@@ -58,6 +59,12 @@ async def wait_until_checked(containers: ProjectContainers, names: Collection[st
 def has_passed_a_check(container: Container) -> bool:
     """Return whether one of a container's last health checks passed, even if it has stopped since."""
     return any(one["ExitCode"] == 0 for one in (container.facts["State"].get("Health") or {}).get("Log") or ())
+
+
+def has_failed_its_checks(container: Container) -> bool:
+    """Return whether a container was unhealthy before it stopped. Docker gives that status to every stopped container."""
+    retries = (container.facts["Config"].get("Healthcheck") or {}).get("Retries") or _DEFAULT_RETRIES
+    return bool((container.facts["State"].get("Health") or {}).get("FailingStreak", 0) >= retries)
 
 
 async def find_unhealthy(containers: ProjectContainers, names: Collection[str], within: Duration) -> list[str]:
