@@ -171,6 +171,7 @@ TWO_CASES = (
 
 TIMED = (
     "calibration/test_calibrate_attached.py",
+    "ci/test_gate_source_directories.py",
     "ci/test_gate_wrong_checkout.py",
     "cli/test_cli_lint_exported.py",
     "cli/test_recover.py",
