@@ -206,6 +206,7 @@ TIMED = (
     "pipelines/test_azure_pipelines.py",
     "pipelines/test_nightly_notifications.py",
     "traps/test_trap_19_secrets.py",
+    "kinds/test_new_kind.py",
 )
 """Path prefixes of tests that wait in real time for processes or servers, in addition to tests marked ``lab``."""
 
