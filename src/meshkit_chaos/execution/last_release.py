@@ -138,15 +138,9 @@ def _is_stamped_checkout(builds: BuildCache, tag: str, release: Commit) -> bool:
 
 def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edited: Collection[str]) -> None:
     """Raise CannotRun if the members of a release would read newer files from the checkout, and so not be that release."""
-    recipe, repository = builds.recipe, builds.repository
+    recipe = builds.recipe
     changed = list_changes(builds, release, recipe.commit)[0].union(edited)
-    tests = Path(recipe.folder)
-    in_tests = (
-        path
-        for path in changed
-        if tests != repository.root and "chaos" in tests.name and (repository.root / path).is_relative_to(tests)
-    )
-    newer_tests = {path for path in in_tests if not repository.has_source(Path(path), release)}  # the release has no other
+    newer_tests = _find_newer_test_files(builds, release, changed)
     finder = InputFinder(builds, changed - newer_tests - {recipe.document}, [Path(recipe.document)], only_members=True)
     if files := sorted(finder.find_inputs(release, has_same_builds=False)):
         raise CannotRun(
@@ -158,6 +152,22 @@ def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edite
             f"the members of {tag} would import {format_list(modules)} from your checkout or an installed copy",
             hint=IMPORT_HINT,
         )
+    _require_own_dependencies(builds, tag, release, changed)
+    _warn_about_shared_files(builds, tag, release, changed)
+
+
+def _find_newer_test_files(builds: BuildCache, release: Commit, changed: Collection[str]) -> set[str]:
+    """Return the files in a folder such as ``chaos/`` that a release lacks. It can only run with the current ones."""
+    folder, repository = Path(builds.recipe.folder), builds.repository
+    if folder == repository.root or "chaos" not in folder.name:
+        return set()
+    inside = (path for path in changed if (repository.root / path).is_relative_to(folder))
+    return {path for path in inside if not repository.has_source(Path(path), release)}
+
+
+def _warn_about_shared_files(builds: BuildCache, tag: str, release: Commit, changed: set[str]) -> None:
+    """Name the changed files that both versions take from the checkout."""
+    recipe, repository = builds.recipe, builds.repository
     shared = InputFinder(builds, changed, []).find_inputs(release, has_same_builds=False)
     shared |= {path for path in changed & {recipe.document} if repository.has_source(Path(path), release)}
     shared |= _find_borrowed_sources(builds, release)
@@ -165,7 +175,6 @@ def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edite
         logger.warning(
             f"warning: {tag} runs with the current {format_list(map(repr, sorted(shared)))}, whose changes are not tested"
         )
-    _require_own_dependencies(builds, tag, release, changed)
 
 
 def _find_borrowed_sources(builds: BuildCache, release: Commit) -> set[str]:

@@ -43,5 +43,5 @@ def _companion_names(result: PastScenario, sources: ScenarioSources) -> Iterator
     environment = record.environments.get(result.scenario) if record is not None else None
     declared = {one.digest for run in result.runs for one in run.executables}
     if environment is not None:
-        others = (one for one in environment.others if len(binaries_used_by(one)) < 2)  # several have a combined digest
+        others = (one for one in environment.others if len(binaries_used_by(one)) < 2)  # or its digest is a combined one
         yield from (one.name for one in others if one.name in programs and programs[one.name] not in declared)
