@@ -383,6 +383,8 @@ def _find_runs_for_target(target: str | None) -> list[tuple[Path, Path | None]]:
         invocations := sorted([*path.glob(f"*/{LOG}"), *path.glob(f"records/*/{LOG}")])
     ):
         return [(run, None) for log in invocations for run in find_runs_to_recover(log.parent)]
+    if "/" in target:
+        raise UsageError(f"{target} has no results", hint="name the directory that the run got as --out")
     namesakes = list(find_namesakes(target))
     if environment_folder(target).is_dir() or namesakes:
         idle = (name for name in namesakes if not is_held(environment_folder(name), by="`recover`"))
