@@ -10,7 +10,9 @@ from made_up_repository import MadeUpRepository
 from private_docker_engine import run_checked
 from small_compose_project import TWO_MEMBER_MESH, write_project
 
+from meshkit_chaos.execution.checkout_mismatch import find_other_checkout
 from meshkit_chaos.gate.release_check_workflow import file_sha256
+from meshkit_chaos.input_files import load_environment_if_valid
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("engine")]
 SERVE = "trap exit TERM; httpd -p 8080 -h ${PAGES:-/etc}; sleep 9999 & wait"
@@ -60,3 +62,38 @@ def test_a_changed_base_image_gets_no_all_clear_and_keeps_its_tag(tmp_path: Path
     notes = project.result("compare", "good", "HEAD", "crash", "--for=0s", code=2)["notes"]
     assert ("lib/tuning are not compared" in str(notes)) == (not service), notes
     assert run_checked("docker", "inspect", "--format={{.Id}}", "team-base") == own
+
+
+@pytest.mark.parametrize(
+    ("file", "is_used"), [("app/serve.sh", True), ("app.dockerfile", True), ("conf/a", True), ("tools/a", False)]
+)
+def test_a_run_with_another_commits_context_or_mount_is_marked(tmp_path, monkeypatch, file, is_used):
+    """The gate does not count such a pass for the commit in its label."""
+    service = "{build: {context: app, dockerfile: ../app.dockerfile}, volumes: ['./conf:/conf:ro']}"
+    write_project(tmp_path / "files", TWO_MEMBER_MESH, f"services: {{node: {service}}}")
+    files = {"app/serve.sh": SERVE, "app.dockerfile": "FROM local/busybox", "conf/a": "1", "tools/a": "1"}
+    project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files)
+    project.commit("Fix", {file: files[file] + "\n# fixed"})
+    monkeypatch.chdir(project.folder)
+    environment = load_environment_if_valid(Path("mesh.yaml"))
+    old, new = run_checked("git", "rev-parse", "HEAD~1", "HEAD").split()
+    assert [find_other_checkout(environment, commit, None) for commit in (old, new)] == [new if is_used else "", ""]
+
+
+@pytest.mark.nightly
+def test_a_fixed_image_beside_unchanged_binaries_is_a_new_build(tmp_path):
+    """The gate must not report that the same binaries have failed."""
+    mesh = TWO_MEMBER_MESH + "binaries: {conf: {path: conf, native: any}}\nenv: {CONF: '${binary.conf}'}\n"
+    write_project(tmp_path / "files", mesh, "services: {node: {build: app}}")
+    files = {
+        "app/Dockerfile": 'FROM local/busybox\nCOPY serve.sh /\nCMD ["busybox", "sh", "/serve.sh"]',
+        "app/serve.sh": f"test -e /ran && exit 1; touch /ran; {SERVE}",
+        "conf/a": "1",
+        "chaos-gate.yaml": "{version: 1, match: commit, requirements: [{id: all, scenarios: [crash]}]}",
+    }
+    project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files)
+    project.result("run", "crash", "--subject=commit=HEAD", "--out=bad", code=1)
+    project.commit("Fix", {"app/serve.sh": SERVE})
+    project.result("run", "crash", "--subject=commit=HEAD", "--out=good")
+    project.result("history", "import", "bad", "good")
+    assert project.result("gate", "check", "--subject=commit=HEAD")["open"]
