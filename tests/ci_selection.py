@@ -156,6 +156,7 @@ ONE_CASE = (
 """Path prefixes of the most expensive suites. CI runs one case of each of their slow tests that ``SAMPLES`` does not list."""
 
 TWO_CASES = (
+    "bisect/test_bisect_interpreted_projects.py",
     "consistency/test_simulated_workloads.py",
     "gate/test_gate_advice.py",
     "gate/test_gate_manual_runs.py",
