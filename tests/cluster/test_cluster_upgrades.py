@@ -17,8 +17,10 @@ pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
 SCRIPT = (
     "V=$(cat /version); if [ $V = broken ] || { grep -q one-way /data/starts && [ $V != one-way ]; }; then "
     "echo fatal: unreadable data; exit 1; fi; echo $V >> /data/starts; echo > /tmp/index.html; "
-    "trap exit TERM; httpd -p 8000 -h /tmp; sleep 9999 & wait"
+    "trap exit TERM; httpd -p 8000 -h /tmp; touch /tmp/ready; sleep 8 & wait; "
+    "case $V in turns-unready) rm /tmp/ready;; dies-later) echo fatal: late crash; exit 1;; esac; sleep 9999 & wait"
 )
+PROBE = {"exec": {"command": ["sh", "-c", "test -e /tmp/ready"]}, "periodSeconds": 1, "timeoutSeconds": 5}
 ALL = {"fault": "upgrade", "target": {"share": "100%"}}
 ONE = {"fault": "upgrade", "target": {"count": 1}}
 BACK = ALL | {"with": {"to": "old"}}
@@ -32,7 +34,7 @@ def image(namespace, version: str) -> str:
 def start_system(namespace, kind: str = "StatefulSet", **pod) -> EchoSystem:
     """Start two members of version 1, which append their version to one file at each start."""
     data = {"name": "data", "hostPath": {"path": str(namespace.kubeconfig.parent / "data"), "type": "DirectoryOrCreate"}}
-    main = container(image=image(namespace, "1"), command=["sh", "-c", SCRIPT])
+    main = container(image=image(namespace, "1"), command=["sh", "-c", SCRIPT], readinessProbe=PROBE)
     return EchoSystem(namespace, workload(main, kind=kind, volumes=[data], **pod))
 
 
@@ -132,4 +134,14 @@ def test_a_failing_migration_in_an_init_container_fails_as_the_new_build(namespa
     assert "fatal: the migration failed" in system.output
     (run,) = json.loads((system.folder / "out/verdict.json").read_bytes())["runs"]
     assert len(set(run["binaries"].values()) - {*run["upgraded_from"].values(), ""}) == 1
+    system.assert_nothing_left()
+
+
+@pytest.mark.parametrize(("new", "reason"), [("turns-unready", "no longer ready"), ("dies-later", "late crash")])
+def test_a_rollback_does_not_hide_a_canary_that_broke_later(namespace, new, reason):
+    """The first version fails only the pod's readiness probe. The second is restarted by the kubelet."""
+    system = start_system(namespace).describe(
+        ONE, {"wait": "14s"}, BACK, upgrade={"to": {"image": image(namespace, new)}}, **QUICK
+    )
+    assert (system.run("run", "--allow-upgrade"), reason in system.output) == (1, True), system.output
     system.assert_nothing_left()

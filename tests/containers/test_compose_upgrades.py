@@ -128,7 +128,7 @@ def test_a_release_is_built_with_its_own_build_section(corner, tmp_path, digests
 
 
 @nightly
-@pytest.mark.parametrize(("check", "code"), [("test $$V = 1", 2), ("true", 0), ("false", 0)])
+@pytest.mark.parametrize(("check", "code"), [("test $$V = 1", 1), ("true", 0), ("false", 0)])
 @pytest.mark.parametrize("steps", [ONE, f"{ONE}, {{wait: 5s}}, {BACK}"], ids=["upgrade", "rollback"])
 def test_a_new_version_that_breaks_the_health_check_cannot_pass(corner, tmp_path, digests, check, code, steps):
     """The environment's own readiness check passes. A health check that never worked is ignored."""
@@ -136,7 +136,25 @@ def test_a_new_version_that_breaks_the_health_check_cannot_pass(corner, tmp_path
     write_project(tmp_path, mesh_of(TWO) + "upgrade: {to: {image: 'local/versioned:2'}}", COMPOSE.replace("scale: 2", health))
     write_scenario(tmp_path, steps, RECOVERS)
     run = corner.run("trial")
-    assert (run.ended(within=180), "as unhealthy" in run.said()) == (code, bool(code)), run.said()
+    assert (run.ended(within=180), "as unhealthy" in str(run.verdict().findings)) == (code, bool(code)), run.said()
+
+
+@nightly
+@pytest.mark.parametrize(("crashing", "verdict"), [("2", "fail"), ("none", "inconclusive")])
+def test_a_restart_policy_does_not_hide_a_crash_of_the_new_version(corner, engine, tmp_path, digests, crashing, verdict):
+    """A restart by hand is no failure of the new version."""
+    script = f"trap exit TERM; httpd -p 8080 -h /etc; sleep 7 & wait; [ $$V = {crashing} ] && exit 1; sleep 9999 & wait"
+    compose = COMPOSE.replace("scale: 2", f"scale: 2, command: [busybox, sh, -c, '{script}']")
+    write_project(tmp_path, mesh_of(TWO) + "upgrade: {to: {image: 'local/versioned:2'}}", compose)
+    write_scenario(tmp_path, f"{ONE}, {{wait: 11s}}, {BACK}", RECOVERS.replace("6s", "10s"))
+    run = corner.run("trial")
+    if crashing == "none":
+        run.reached(ev.RevertDone)
+        container = engine.docker("ps", "--quiet", "--filter=ancestor=local/versioned:2").strip()
+        engine.docker("exec", container, "busybox", "sleep", "2")
+        engine.docker("restart", container)
+    run.ended(within=180)
+    assert (run.verdict().verdict, bool(run.events(ev.StartFailed))) == (verdict, verdict == "fail"), run.said()
 
 
 def containers_of(engine) -> list[tuple]:

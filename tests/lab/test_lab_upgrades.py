@@ -163,6 +163,21 @@ def test_a_stamped_checkout_of_a_release_does_not_upgrade_from_itself(tmp_path, 
 
 
 @nightly
+def test_a_binary_that_the_release_lacks_gets_a_warning(place, tmp_path):
+    """The release runs with the current file."""
+    write_server(tmp_path / "server.py", "1")
+    commit(tmp_path, "v1.0")
+    write_server(tmp_path / "server.py", "2")
+    (chaos := tmp_path / "chaos").mkdir()
+    binaries = {"server": {"path": "../server.py", "native": "any"}, "conf": {"path": "other.py", "native": "any"}}
+    write_project(chaos, {"from": "last-release"}, ONE, binaries=binaries, env={"CONF": "${binary.conf}"})
+    git(tmp_path, "add", "chaos")
+    commit(tmp_path)
+    code, _, err = place.command("run", "--file=chaos/chaos-scenarios.yaml")
+    assert (code, "v1.0 runs with the current 'chaos/other.py'" in err) == (0, True), err
+
+
+@nightly
 def test_the_nightly_job_upgrades_from_the_last_release_to_its_commit(place, tmp_path):
     """The job builds the commit, and the run builds the release."""
     binaries = {"server": {"path": "built", "native": "any", "build": ["cp", "server.py", "built"]}}
@@ -403,6 +418,49 @@ def test_a_new_version_that_exits_after_a_few_seconds_fails(place, tmp_path):
     run = place.run("trial")
     assert run.ended() == 1, run.said()
     assert run.events(ev.StartFailed)
+
+
+@pytest.mark.parametrize(
+    ("new", "then", "unready"),
+    [
+        ("turns-unready", [BACK], "a"),
+        ("turns-unready", [], "a"),
+        ("turns-unready", [{"fault": "restart", "target": {"names": ["a"]}}, BACK], "a"),
+        ("harms-peer", [BACK], "b"),
+        ("harms-peer", [ALL], "b"),
+        ("briefly-unready", [BACK], ""),
+    ],
+)
+def test_a_later_step_does_not_hide_an_unready_member(place, tmp_path, new, then, unready):
+    """The objective's own probe keeps passing."""
+    write_project(
+        tmp_path, {"from": OTHER}, ONE, {"wait": "3s"}, *then, own=new, ready={"http": {"url": URL + "ready"}, "within": "5s"}
+    )
+    run = place.run("trial")
+    assert run.ended(within=90) == (1 if unready else 0), run.said()
+    assert (f"{unready} was no longer ready" in str(run.verdict().findings)) == bool(unready)
+
+
+@nightly
+def test_a_member_that_is_unready_under_another_fault_is_only_noted(place, tmp_path):
+    """The other fault may be the cause."""
+    freeze = {"fault": "pause", "target": {"names": ["b"]}}
+    write_project(tmp_path, {"from": OTHER}, freeze, ONE, {"wait": "3s"}, BACK, own="turns-unready", members=[*"abcde"])
+    run = place.run("trial")
+    run.ended(within=90)
+    assert not run.events(ev.StartFailed)
+    assert "a was no longer ready" in run.said()
+
+
+@nightly
+@pytest.mark.parametrize("new", ["turns-unready", "dies-later"])
+def test_an_unready_canary_stops_the_upgrade_of_a_running_system(place, tmp_path, new):
+    """The other member is never restarted."""
+    start_persistent(place, ONE, {"wait": "5s"}, ALL, new=new)
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    run.ended(within=120)
+    assert (run.verdict().verdict, run.verdict().environment) == ("fail", "clean"), run.said()
+    assert ([one[0] for one in starts(tmp_path, "a")], starts(tmp_path, "b")) == (["1", new[0], "1"], ["1 - own"])
 
 
 def run_pack(place: Sandbox, *arguments: str) -> list[tuple[str, str]]:

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 _SERVER = """
-import pathlib, signal, socket, sys
+import pathlib, signal, socket, sys, time
 name, port, starts = sys.argv[1:]
 data = pathlib.Path("data")
 with open(starts, "a") as log:
@@ -23,6 +23,7 @@ values = pathlib.Path("values")
 values.write_text("") if writer == "moves-data" or VERSION == "drops-data" else values.touch()
 signal.alarm(3 if VERSION == "dies-later" else int(writer[10:]) if writer.startswith("old-lasts-") else 0)
 server = socket.create_server(("127.0.0.1", int(port)))
+started = time.monotonic()
 while True:
     with server.accept()[0] as client:
         path = b"".join(client.recv(4096).split()[1:2]).decode().partition("?")[0]
@@ -31,6 +32,10 @@ while True:
                 continue
             values.write_text(f"{values.read_text()} {path[1:]}")
         status = 503 if writer == "spoils-data" and path == "/" else 200
+        age = time.monotonic() - started
+        has_harmful_peer = name == "b" and pathlib.Path(starts).read_text().splitlines()[-1].startswith("a harms-peer")
+        if VERSION == "turns-unready" and age > 2 or VERSION == "briefly-unready" and 2 < age < 4.5 or has_harmful_peer:
+            status = 503 if path == "/ready" else status
         client.sendall(f"HTTP/1.0 {status} OK\\r\\n\\r\\n[{','.join(values.read_text().split())}]".encode())
 """
 URL = "http://${member.host}:${member.port.web}/"

@@ -336,11 +336,15 @@ class HasSidecars(Protocol):
 
 
 @runtime_checkable
-class ChecksUpgradedHealth(Protocol):
-    """An environment whose own health checks do not decide whether a started member is ready."""
+class SupervisesMembers(Protocol):
+    """An environment whose platform, such as Docker or Kubernetes, checks members and restarts those that exit."""
 
-    async def find_unhealthy_upgraded_members(self, within: Duration) -> list[str]:
-        """Return the members that passed their health check with another version, and keep failing it. Never raises."""
+    async def read_readiness(self) -> dict[str, CheckResult]:
+        """Return the status of each member for which the platform has determined one. Raises EnvironmentProblem."""
+        ...
+
+    async def read_crash_output(self, member: str) -> str:
+        """Return the end of a member's log if its container has exited by itself, or else an empty string. Never raises."""
         ...
 
 

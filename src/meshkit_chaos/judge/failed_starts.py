@@ -1,4 +1,4 @@
-"""Findings for members that a fault or its revert could not start again."""
+"""Findings for members that a fault or its revert could not start again, or that did not stay ready after an upgrade."""
 
 from __future__ import annotations
 
@@ -29,8 +29,10 @@ def judge_failed_starts(record: Record) -> Iterator[Finding]:
         in_revert = window.revert_intended is not None and window.revert_intended < entry.t
         step = f"{'at the revert of' if in_revert else 'during'} {window.fault}"
         step += describe_file_damage(record, window, event.member) or f" ({event.node})"
-        excuse = _find_other_cause(record, event, since=window.intended, until=entry.t)
+        excuse = _find_other_cause(record, event, since=event.unready_since or window.intended, until=entry.t)
         sentence = f"{event.member} could not start again {step}: {event.reason}"
+        if event.unready_since:
+            sentence = f"{event.member} was no longer ready after the upgrade ({event.node}): {event.reason}"
         slow = "" if event.exited else "; if it only needs more time, raise `ready.within` and `rollback.within`"
         yield Finding(
             about="outcome",
@@ -45,7 +47,7 @@ def judge_failed_starts(record: Record) -> Iterator[Finding]:
 def _find_other_cause(record: Record, event: ev.StartFailed, *, since: int, until: int) -> str:
     """Describe what else can explain a failed start between two monotonic times, or return an empty string."""
     if event.during:
-        return f"it was started during {format_list(event.during)}"
+        return f"{'the cause may be' if event.unready_since else 'it was started during'} {format_list(event.during)}"
     if changes := [one for one in find_outside_changes(record) if one.start <= until]:
         return changes[0].reason
     shortages = {one.resource for one in find_shortages(record) if one.start <= until and one.end >= since}
@@ -54,7 +56,7 @@ def _find_other_cause(record: Record, event: ev.StartFailed, *, since: int, unti
     if event.exited:
         return ""
     retried = any(one.node == event.node and one.calls for _, one in record.of(ev.RevertIntended))
-    if retried and any(done.node == event.node for _, done in record.of(ev.RevertDone)):
+    if retried and not event.unready_since and any(done.node == event.node for _, done in record.of(ev.RevertDone)):
         return "it became ready later, during the rollback"
     if any(stall.since <= until and entry.t >= since for entry, stall in record.of(ev.RunnerStalled)):
         return "the runner was stalled"

@@ -25,7 +25,7 @@ from meshkit_chaos.plan.graph_node_types import (
 from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset
 from meshkit_chaos.plan.step_compiler import compile_steps
 from meshkit_chaos.plan.target_selection import blast_limit
-from meshkit_chaos.plan.upgrade_steps import RESTORED_MEMBER_WATCH, RESTORED_SYSTEM_WATCH, has_upgrade
+from meshkit_chaos.plan.upgrade_steps import RESTORED_MEMBER_WATCH, RESTORED_SYSTEM_WATCH, has_upgrade, readiness_limit
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.model import MembersPrerequisite, Scenario
@@ -108,6 +108,7 @@ def _max_run_duration(scenario: Scenario, environment: EnvironmentDescription, *
     if has_upgrade(scenario):  # a persistent system gets its first version back, one member at a time
         before += _max_action_time(environment) * (len(environment.members) + 2) + scenario.rollback.within * 2
         before += RESTORED_MEMBER_WATCH * len(environment.members) + RESTORED_SYSTEM_WATCH
+        before += readiness_limit(scenario, environment)
     return before + scenario.timeout + scenario.rollback.within * (injections + 1) + _LEVER_TIMEOUT * 2
 
 

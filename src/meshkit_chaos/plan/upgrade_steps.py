@@ -28,6 +28,11 @@ def has_upgrade(scenario: Scenario) -> bool:
     return any(step.fault == UPGRADE.kind for step in fault_steps(scenario.steps))
 
 
+def readiness_limit(scenario: Scenario, environment: EnvironmentDescription) -> Duration:
+    """Return how long a run waits for a member that has stopped being ready during an upgrade."""
+    return max(scenario.rollback.within, environment.ready.within) if environment.ready else scenario.rollback.within
+
+
 def upgrade_nodes(nodes: Iterable[Node]) -> list[InjectNode]:
     """Return the nodes that each move one member to another version."""
     return [node for node in nodes if isinstance(node, InjectNode) and node.step.fault == UPGRADE.kind]

@@ -252,7 +252,9 @@ _STEP_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.MembersStarted: lambda _: EventDescription("wait", "the started members are not ready yet"),
     ev.RevertIntended: lambda e: EventDescription("revert", format_calls(e.calls) or format_members(e.members)),
     ev.RevertDone: lambda e: EventDescription("reverted", f"{e.node} was acknowledged", "detail"),
-    ev.StartFailed: lambda e: EventDescription("start", f"{e.member} could not start again", "alarm"),
+    ev.StartFailed: lambda e: EventDescription(
+        "start", f"{e.member} is no longer ready" if e.unready_since else f"{e.member} could not start again", "alarm"
+    ),
     ev.RevertFailed: lambda e: EventDescription("revert", f"{e.node} failed: {e.reason}", "alarm"),
     ev.HoldDone: lambda e: EventDescription("hold", f"{e.node} has ended", "detail"),
     ev.ConditionDone: _describe_wait,

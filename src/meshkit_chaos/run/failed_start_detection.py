@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from meshkit_chaos.environments.protocol import Environment, ReadsOutput
+from meshkit_chaos.environments.protocol import Environment, ReadsOutput, SupervisesMembers
 from meshkit_chaos.errors import ExitedAtStartUp, FailedStart
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.run_journal import events as ev
@@ -23,7 +23,8 @@ class FailedStarts:
     def __init__(self, environment: Environment) -> None:
         self._environment = environment
         self._errors: dict[str, FailedStart] = {}
-        self._recent: dict[str, tuple[str, int]] = {}
+        self._recent: dict[str, tuple[str, str, int]] = {}
+        """The node and the fault that last started each member, and the end of its start-up time."""
         self.watched_until = 0
         """The monotonic time before which the run must not end."""
         self.down: set[str] = set()
@@ -49,7 +50,7 @@ class FailedStarts:
     def watch(self, node: str, members: Iterable[str], *, fault: str, now: int) -> None:
         """Attribute early exits of these members to the injection that has just restarted them."""
         is_changed = fault in _CHANGES_DATA_OR_CODE
-        self._recent |= dict.fromkeys(members, (node, now + (_CHANGED_START_UP_NS if is_changed else _START_UP_NS)))
+        self._recent |= dict.fromkeys(members, (node, fault, now + (_CHANGED_START_UP_NS if is_changed else _START_UP_NS)))
         if is_changed:
             self.watched_until = now + _START_UP_NS
 
@@ -57,12 +58,21 @@ class FailedStarts:
         """Stop attributing exits to earlier starts, because a new fault may cause them."""
         self._recent.clear()
 
-    async def explain_exit(self, member: str, active: Collection[InjectionProof], *, now: int) -> ev.StartFailed | None:
-        """Return a failed start if a member that was found dead had only just been restarted."""
-        node, until = self._recent.pop(member, ("", 0))
-        if not node or now > until or not isinstance(self._environment, ReadsOutput):
+    async def explain_exit(
+        self, member: str, active: Collection[InjectionProof], *, now: int, is_up: bool
+    ) -> ev.StartFailed | None:
+        """Return a failed start if a member exited soon after its start. It ``is_up`` if its platform has restarted it."""
+        node, fault, until = self._recent.get(member, ("", "", 0))
+        if not node or now > until:
             return None
-        output = await self._environment.last_output(member)
+        if not is_up and isinstance(self._environment, ReadsOutput):
+            output = await self._environment.last_output(member)
+        elif fault == "upgrade" and isinstance(self._environment, SupervisesMembers):  # a new container has no earlier exits
+            if not (output := await self._environment.read_crash_output(member)):
+                return None
+        else:
+            return None
+        self._recent.pop(member, None)
         return self._report(node, ExitedAtStartUp("it exited right after its start", hint=output, member=member), active)
 
     def _report(self, node: str, error: FailedStart, active: Collection[InjectionProof]) -> ev.StartFailed:

@@ -54,6 +54,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
 )
 from meshkit_chaos.run.member_restart_timing import StartTimeBounds, detect_start
 from meshkit_chaos.run.runner_stall_detection import StallDetector
+from meshkit_chaos.run.upgrade_readiness import UpgradeReadiness
 from meshkit_chaos.run.version_tracking import VersionTracker
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, kind_of
@@ -108,6 +109,7 @@ class FaultExecutor:
         """Whether upgraded members get their first version back after the reverts."""
         self.stalls = StallDetector(clock)
         self._active = ActiveInjections(environment)
+        self.upgrade_readiness = UpgradeReadiness(plan, environment, clock, self._active, emit)
         self.failed_starts = FailedStarts(environment)
 
     @property
@@ -139,6 +141,9 @@ class FaultExecutor:
         assert isinstance(node, InjectNode)
         limit, began, running = self._lever_timeout(1), self._clock.monotonic_ns(), StartTimeBounds()
         try:
+            await self.upgrade_readiness.check_before(
+                node, is_persistent=self.restores_versions, crashed=self.failed_starts.down
+            )
             if isinstance(self._environment, PreparesFaults):
                 await self._environment.prepare_fault(node.step)
             before = await self._observe()
@@ -274,10 +279,12 @@ class FaultExecutor:
         for event in self.failed_starts.take(node, members, self._active.proofs.values()):
             self._emit(event)
 
-    async def explain_exit(self, member: str) -> None:
+    async def explain_exit(self, member: str, *, is_up: bool = False) -> None:
         """Record a failed start if a member that was found dead had only just been restarted."""
         now, active = self._clock.monotonic_ns(), tuple(self._active.proofs.values())
-        if member not in self.may_exit and (event := await self.failed_starts.explain_exit(member, active, now=now)):
+        if member not in self.may_exit and (
+            event := await self.failed_starts.explain_exit(member, active, now=now, is_up=is_up)
+        ):
             self._emit(event)
 
     def _find_already_down(self, states: dict[str, MemberState], command: do.Inject) -> frozenset[str]:

@@ -13,13 +13,7 @@ from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.api_gateway_outage_detector import watch_gateway
-from meshkit_chaos.environments.protocol import (
-    ChecksUpgradedHealth,
-    Environment,
-    HasHealthChecks,
-    ListsProcesses,
-    ReportsIncidents,
-)
+from meshkit_chaos.environments.protocol import Environment, HasHealthChecks, ListsProcesses, ReportsIncidents
 from meshkit_chaos.errors import ChaosError, JournalUnwritable
 from meshkit_chaos.faults import CATALOGUE, MemberState, Start
 from meshkit_chaos.indicators import JournalFacts
@@ -412,7 +406,7 @@ class Engine:
             await self._check_members()
         await self._check_members()
         unstable = await self._run_slow_checks(until)
-        await self._check_upgraded_health(until)
+        await self._check_readiness_after_upgrade(until)
         while True:
             await self._await_verified_indicators(until)
             after, differences = await self._compare_with_fingerprint()
@@ -430,13 +424,14 @@ class Engine:
             differences = await self._restore_first_version(differences)
         await self._conclude_verification(differences, unstable=unstable, measured=not restores)
 
-    async def _check_upgraded_health(self, until: int) -> None:
-        """Rule out a pass if a change of version has broken a health check, on which a real rollout would depend."""
-        if isinstance(self._environment, ChecksUpgradedHealth) and not self._state.abort:
-            within = Duration(max(0, until - self._clock.monotonic_ns()))
-            for member in await self._environment.find_unhealthy_upgraded_members(within):
-                message = f"{member} was reported as unhealthy, although its health check passed before its version changed"
-                self.emit(ev.ProblemNoted(where="upgrade", message=message, rules_out_pass=True))
+    async def _check_readiness_after_upgrade(self, until: int) -> None:
+        if self._state.abort or not self._executor.upgrade_readiness.last_upgrade:
+            return
+        await self._await_verified_indicators(until)
+        if any(self._collector.live_indicators.last(name).state == "bad" for name in self._plan.scenario.rollback.verify):
+            self._end_observation()
+        await self._executor.upgrade_readiness.check_at_end(lambda: bool(self._state.abort))
+        await self._check_members()
 
     def _is_watching_starts(self) -> bool:
         """Return whether a member that restarted with other data or code may still be reading its data."""
@@ -486,15 +481,19 @@ class Engine:
         if not processes and health is None:
             return ()
         await self._await_verified_indicators(until)
-        if self._clock.monotonic_ns() >= until:  # the wait must not give late indicators more time
-            message = f"the indicators did not recover within {self._plan.scenario.rollback.within}"
-            self.emit(ev.ProblemNoted(where="rollback", message=message, ends_observation=True))
+        if self._clock.monotonic_ns() >= until:
+            self._end_observation()
         unstable = await find_unstable_processes(environment, processes)
         for member in unstable:
             self.emit(ev.MemberDied(member=member, detail=ev.PROCESS_UNSTABLE))
         if health is not None:
             await health.wait_for_health_checks()
         return tuple(unstable.values())
+
+    def _end_observation(self) -> None:
+        """Keep a wait for health checks from giving late indicators more time."""
+        message = f"the indicators did not recover within {self._plan.scenario.rollback.within}"
+        self.emit(ev.ProblemNoted(where="rollback", message=message, ends_observation=True))
 
     async def _needs_health_checks(self) -> bool:
         """Return whether to wait for the platform's health checks. An aborted run waits only if it might be called clean."""
@@ -619,8 +618,8 @@ class Engine:
             self._executor.add_observation(revision, states)
         self._record_deaths(states, under_fault | self._expected_unavailable())
         for member in sorted(self._deaths.dead - under_fault):
-            if member in states and not states[member].up:
-                await self._executor.explain_exit(member)
+            if member in states:
+                await self._executor.explain_exit(member, is_up=states[member].up)
         await self._executor.record_moved_members(revision, states)
 
     def _record_deaths(self, states: dict[str, MemberState], under_fault: frozenset[str]) -> bool:

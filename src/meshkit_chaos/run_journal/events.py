@@ -241,6 +241,8 @@ class MembersStarted(Event, frozen=True, kw_only=True, tag="members.started"):
 class StartFailed(Event, frozen=True, kw_only=True, tag="start.failed"):
     """An injection or its revert started a member, which ``exited`` or did not become ready. ``reason`` quotes the member's
     output. ``during`` lists other active faults that may be the cause.
+
+    With ``unready_since``, the member stopped being ready after an upgrade, and the run has waited for it since that time.
     """
 
     node: str
@@ -248,6 +250,7 @@ class StartFailed(Event, frozen=True, kw_only=True, tag="start.failed"):
     reason: str
     exited: bool
     during: tuple[str, ...] = ()
+    unready_since: int | UnsetType = UNSET
 
 
 class RevertDone(Event, frozen=True, kw_only=True, tag="revert.done"):

@@ -113,7 +113,6 @@ scenarios:
     steps:
       - {fault: upgrade, id: upgrade, target: {count: 2}, between: {until: all-healthy, timeout: 20s}}
       - {wait: 6s}
-      - {until: all-healthy, timeout: 20s} # the rollback would hide a member that has become unhealthy
       - {fault: upgrade, id: back, target: {share: 100%}, with: {to: old}, between: {until: all-healthy, timeout: 20s}}
     objectives:
       - {consistent: register}
@@ -125,7 +124,6 @@ scenarios:
     steps:
       - {fault: upgrade, id: upgrade, target: {share: 100%}, between: {until: all-healthy, timeout: 20s}}
       - {wait: 10s}
-      - {until: all-healthy, timeout: 20s} # the rollback would hide a member that has become unhealthy
       - {fault: upgrade, id: back, target: {share: 100%}, with: {to: old}, between: {until: all-healthy, timeout: 20s}}
     objectives:
       - {consistent: register}

@@ -40,10 +40,8 @@ from meshkit_chaos.environments.kinds.compose.fault_requirements import (
     uses_action,
 )
 from meshkit_chaos.environments.kinds.compose.health_status import (
+    decided_health,
     find_unchecked,
-    find_unhealthy,
-    has_failed_its_checks,
-    has_passed_a_check,
     read_health,
     wait_until_checked,
 )
@@ -151,7 +149,6 @@ class ComposeEnvironment:
         self._server = ""
         self._keeps_outside_stops = False
         self._were_healthy: list[str] | None = None
-        self._healthy_before_upgrade, self._replaced_unhealthy = set[str](), set[str]()
         self._restarts_before: dict[str, int] = {}
         self._unchecked: list[str] = []
 
@@ -347,10 +344,6 @@ class ComposeEnvironment:
         await self._lifecycle.finish_stopping(name)
         if (container := await self.containers.require(name)).up:
             return
-        if has_passed_a_check(container):
-            self._healthy_before_upgrade.add(name)
-        elif name in self._healthy_before_upgrade and has_failed_its_checks(container):
-            self._replaced_unhealthy.add(name)
         if self._settings.project:
             await self._replacements.switch(name, version)
         else:
@@ -364,10 +357,14 @@ class ComposeEnvironment:
     async def wait_for_health_checks(self) -> None:
         await wait_until_checked(self.containers, self._were_healthy, self._settings.within)
 
-    async def find_unhealthy_upgraded_members(self, within: Duration) -> list[str]:
-        return sorted(
-            self._replaced_unhealthy.union(await find_unhealthy(self.containers, self._healthy_before_upgrade, within))
-        )
+    async def read_readiness(self) -> dict[str, CheckResult]:
+        return decided_health(await self.containers.all())
+
+    async def read_crash_output(self, member: str) -> str:
+        with contextlib.suppress(EnvironmentProblem):
+            if (await self.containers.require(member)).facts["RestartCount"]:  # only the restart policy raises it
+                return await self.last_output(member)
+        return ""
 
     def started_after(self, member: str) -> int | None:
         return self._starter.started_after.get(member)

@@ -16,7 +16,6 @@ from meshkit_chaos.slo import CheckResult, Duration
 
 _POLL_INTERVAL_S: Final = 0.5
 _MAX_AWAITED_INTERVAL_NS: Final = 60 * 10**9
-_DEFAULT_RETRIES: Final = 3
 _MIN_TIMEOUT_S: Final = 120
 """With Docker's defaults, a container becomes unhealthy after three checks, 30 s apart."""
 
@@ -56,31 +55,13 @@ async def wait_until_checked(containers: ProjectContainers, names: Collection[st
                 pending = [name for name in pending if name in found and _is_undecided(_health(found[name]), first[name])]
 
 
-def has_passed_a_check(container: Container) -> bool:
-    """Return whether one of a container's last health checks passed, even if it has stopped since."""
-    return any(one["ExitCode"] == 0 for one in (container.facts["State"].get("Health") or {}).get("Log") or ())
-
-
-def has_failed_its_checks(container: Container) -> bool:
-    """Return whether a container was unhealthy before it stopped. Docker gives that status to every stopped container."""
-    retries = (container.facts["Config"].get("Healthcheck") or {}).get("Retries") or _DEFAULT_RETRIES
-    return bool((container.facts["State"].get("Health") or {}).get("FailingStreak", 0) >= retries)
-
-
-async def find_unhealthy(containers: ProjectContainers, names: Collection[str], within: Duration) -> list[str]:
-    """Wait a limited time for the named containers to become healthy, and return those that Docker then calls unhealthy."""
-    now = asyncio.get_running_loop().time
-    deadline = now() + within.seconds
-    with contextlib.suppress(EnvironmentProblem):
-        while names:
-            found = {
-                name: health for name, one in (await containers.all()).items() if name in names and (health := _health(one))
-            }
-            if now() >= deadline:
-                return [name for name, health in found.items() if health["Status"] == "unhealthy" and health["FailingStreak"]]
-            if names := [name for name, health in found.items() if health["Status"] != "healthy"]:
-                await asyncio.sleep(_POLL_INTERVAL_S)
-    return []
+def decided_health(containers: Mapping[str, Container]) -> dict[str, CheckResult]:
+    """Return the health of the containers that Docker has checked since their start or their last pause."""
+    return {
+        name: CheckResult(one.health == "healthy", f"Docker reports it as {one.health}")
+        for name, one in containers.items()
+        if (health := _health(one)) and (one.health == "healthy" or (one.health == "unhealthy" and health["FailingStreak"]))
+    }
 
 
 def _health(container: Container) -> Mapping[str, Any]:

@@ -408,6 +408,16 @@ class KubernetesEnvironment:
                     await self.scope.pods.until(member, partial(is_ready, member))
             await wait_for_failing_probes(self.scope.api, self.scope.mesh.namespace, self.scope.pods)
 
+    async def read_readiness(self) -> dict[str, CheckResult]:
+        pods = await self.scope.pods.fetch_pods()
+        return {member: CheckResult(pod.all_ready, pod.not_ready_reason) for member, pod in pods.items()}
+
+    async def read_crash_output(self, member: str) -> str:
+        pod = self.scope.pods.last.get(member)
+        if pod is None or pod.terminating or not last_exit_was_a_crash(pod.status):
+            return ""
+        return await fetch_log_tail(self.scope, pod, self.secrets.redactor, previous=pod.running)
+
     def running_since(self, member: str) -> int | None:
         return self._starts.latest.get(member)
 

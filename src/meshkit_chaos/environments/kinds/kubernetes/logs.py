@@ -47,12 +47,13 @@ async def collect_pod_logs(scope: ActionContext, into: Path, redactor: Redactor)
     return collected
 
 
-async def fetch_log_tail(scope: ActionContext, pod: MemberPod, redactor: Redactor) -> str:
+async def fetch_log_tail(scope: ActionContext, pod: MemberPod, redactor: Redactor, *, previous: bool = False) -> str:
     """Return the redacted end of a member's log for an error hint, or an empty string if it cannot be read."""
     path, query = PODS.path(scope.namespace, pod.name), {"container": pod.container, "tailLines": "200"}
     try:
         async with fail_after(_TAIL_TIMEOUT, "the log was not read"):
-            output = await scope.api.log(path, query) or await scope.api.log(path, {**query, "previous": "true"})
+            current = b"" if previous else await scope.api.log(path, query)
+            output = current or await scope.api.log(path, {**query, "previous": "true"})
     except EnvironmentProblem:
         return ""
     return output_tail(redactor.data(output))
