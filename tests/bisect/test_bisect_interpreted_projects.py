@@ -53,6 +53,8 @@ def untrack_chaos_directory(project: MadeUpRepository) -> None:
     ("before", "change", "named"),
     [
         (mesh(app="path: ../app/server.py"), {RULES: BROKEN}, RULES),
+        (mesh(more="env: {RUN: 'cd ${environment.dir}; cd ../app'}"), {RULES: BROKEN}, RULES),
+        (mesh(more="env: {RUN: 'cd ${environment.dir}; sh go.sh'}") | {"chaos/go.sh": "cd ../app"}, {RULES: BROKEN}, RULES),
         (reading(""), {"lib/a.py": "1"}, "lib/a.py"),
         (reading("/${member.name}.ini"), {"chaos/node-1.ini": "1"}, "node-1.ini"),
         (reading("/../conf"), {"conf/a": "1", RULES: BROKEN}, "conf/a are"),
@@ -96,6 +98,29 @@ def test_change_outside_the_build_gets_no_all_clear(
     project.commit("Set up", {name: text.replace("CHECKOUT", str(project.folder)) for name, text in before.items()})
     project.commit("Change", change)
     assert any(named in note and "not compared" in note for note in compare_last_commit(code=2)["notes"])
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "reaches"),
+    [
+        ("run.sh", 'cd "$(dirname "$0")/../app"; exec python3 server.py', True),
+        ("run.sh", 'cd "${0%/*}/.." && exec python3 -m app.server', True),
+        ("run.sh", 'cd "$(dirname "$0")"; cd "$(git rev-parse --show-toplevel)/app"', True),
+        ("run.sh", 'here=$(dirname "$0"); PYTHONPATH=$(dirname "$here")/app', True),
+        ("../run.sh", 'cd "$(dirname "$0")/app"', True),
+        ("run.py", "sys.path.insert(0, str(Path(__file__).resolve().parents[1] / 'app'))", True),
+        ("run.py", "here = Path(__file__).parent; os.chdir(here.parent / 'app')", True),
+        ("run.js", "process.chdir(path.join(__dirname, '..', 'app'))", True),
+        ("uwsgi.ini", "chdir = %d/../app", True),
+        ("run.sh", 'exec "$(dirname "$0")/../.venv/bin/python" -m app', False),
+        ("run.sh", '# starts ../app\ncd "$1"; exec python3 -m app', False),
+    ],
+)
+def test_launcher_that_finds_the_source_in_the_checkout_gets_no_all_clear(project, name, text, reaches):
+    """The builds differ, but both runs would use the same code."""
+    project.commit("Set up", reading(f"/{name}") | {f"chaos/{name}": text})
+    project.commit("Change", {RULES: BROKEN})
+    assert any(RULES in note and "not compared" in note for note in compare_last_commit(code=2)["notes"]) == reaches
 
 
 def test_bisect_does_not_clear_commits_that_it_cannot_test(project: MadeUpRepository) -> None:

@@ -14,6 +14,7 @@ from msgspec import structs
 from meshkit_chaos.commit_builds.borrowed_files import find_build_scripts
 from meshkit_chaos.commit_builds.build_cache import BuildCache
 from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.launcher_paths import find_reached_files
 from meshkit_chaos.git import git_output
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables, launch_texts
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription, ProgramDescription
@@ -106,7 +107,23 @@ class InputFinder:
             found |= self._relevant
         for path in self._with_included_files(named):
             found |= self._changed & {path} | self._changes_at(path) | self._changes_beside(path)
+        for file, text in self._launchers(named):
+            found |= find_reached_files(file, text, self._relevant)
         return found
+
+    def _launchers(self, named: Collection[str]) -> Iterator[tuple[Path, str]]:
+        """Yield the place and text of each file or inline script that members use from the checkout."""
+        if self._recipe.sources.runs_in_containers:  # a container sees only its mounts
+            return
+        root, programs = Path(self._recipe.files_root), system_programs(self._environment)
+        texts = [expand_variables(self._environment, text) for program in programs for text in launch_texts(program)]
+        words = set(re.findall(r"[\w-]+", " ".join(texts)))
+        scripts = (one for path in named for one in (root / path).glob("*") if one.stem in words and _is_code(one))
+        for path in self._with_included_files({*named, *self._inside(scripts)}):
+            yield Path(path), read_small_text(root / path)
+        for text in (text for text in texts if re.search(rf"cd \W?{re.escape(_DIRECTORY)}(?!/)", text)):
+            for place in self._inside([Path(self._recipe.folder, "script")]):
+                yield Path(place), re.sub(r"\$\{binary\S*", "", text).replace(_DIRECTORY, "$0")
 
     def _is_interpreter(self, path: Path) -> bool:
         """Return whether a path is a program of the user's virtual environment, whose imports are checked separately."""

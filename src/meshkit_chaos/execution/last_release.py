@@ -145,7 +145,8 @@ def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edite
     if files := sorted(finder.find_inputs(release, has_same_builds=False)):
         raise CannotRun(
             f"the members of {tag} may read {format_list(map(repr, files))} from your checkout, which has changed since",
-            hint="copy the files into the image or list them under `binaries`, and build into the repository",
+            hint="copy the files into the image, or list them under `binaries` and use them only as ${binary.NAME}, also in "
+            "start scripts; builds must write into the repository",
         )
     if modules := sorted(find_imports_outside_builds(builds, release, changed)):
         raise CannotRun(
