@@ -481,7 +481,7 @@ def test_etcd_upgrades_under_load_and_rejects_a_late_rollback(place, tmp_path):
         "early-rollback": "pass",
         "late-rollback": "fail",
     }
-    assert "invalid downgrade" in (tmp_path / "out/report.html").read_text()
+    assert all("invalid downgrade" in (tmp_path / "out" / name).read_text() for name in ("report.html", "summary.md"))
 
 
 def run_until_decided(place: Sandbox, file: str) -> dict[str, str]:

@@ -24,4 +24,6 @@ def output_tail(output: bytes) -> str:
     cause = next((line for line in reversed(lines) if _CRASH.search(line)), "")
     if cause and cause not in lines[-_LINES:]:
         lines = [cause, "…", lines[-1]]
+    elif cause and cause == lines[-1]:  # a short summary would otherwise end before the cause
+        lines = [cause]
     return f"last output: {' / '.join(line[:_LINE_LENGTH] for line in lines[-_LINES:])}" if lines else "it printed nothing"

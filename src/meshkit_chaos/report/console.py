@@ -111,11 +111,19 @@ def format_verdict_table(
         lines += _wrap(SIMULATED_NOTE, width=columns, indent="  ")
     lines += _wrap(f"build {format_subject(invocation.subject)}", width=columns, indent="  ")
     if invocation.environment == "dirty" and recover and not was_torn_down(invocation.runs):
+        lines += _format_dirty_reason(invocation, width=columns)
         lines += ["", f"  clean up first: {one_line(recover)} --wait 5m"]
     lines += _format_suggested_scenario(invocation, width=columns)
     lines += [""] if reports else []
     lines += [f"  {one_line(name):<12} {one_line(path)}" for name, path in reports]
     return "\n".join(lines) + "\n"
+
+
+def _format_dirty_reason(invocation: InvocationVerdict, *, width: int) -> list[str]:
+    """Return why the environment is dirty, because the table may show only a failure or an abort."""
+    runs = (run for run in invocation.runs if run.environment == "dirty")
+    reason = next((one.sentence for run in runs for one in run.findings if one.id == "environment"), "")
+    return ["", *_wrap(one_line(reason), width=width, indent="  ")] if reason else []
 
 
 def _format_suggested_scenario(invocation: InvocationVerdict, *, width: int) -> list[str]:
