@@ -119,6 +119,10 @@ class EnvironmentProblem(ChaosError):
     who = "target"
 
 
+class BlockedStart(EnvironmentProblem):
+    """The platform has not tried to start a member, so its version cannot be the cause."""
+
+
 class FailedStart(EnvironmentProblem):
     """A member's program ran, but did not become ready. The hint quotes its output. After a fault, this fails the run."""
 

@@ -31,11 +31,13 @@ def image(namespace, version: str) -> str:
     return namespace.cluster.add_image(f"localhost/versioned:{version}", files={"/version": version})
 
 
-def start_system(namespace, kind: str = "StatefulSet", **pod) -> EchoSystem:
+def start_system(namespace, kind: str = "StatefulSet", *, ordered: bool = False, **pod) -> EchoSystem:
     """Start two members of version 1, which append their version to one file at each start."""
     data = {"name": "data", "hostPath": {"path": str(namespace.kubeconfig.parent / "data"), "type": "DirectoryOrCreate"}}
     main = container(image=image(namespace, "1"), command=["sh", "-c", SCRIPT], readinessProbe=PROBE)
-    return EchoSystem(namespace, workload(main, kind=kind, volumes=[data], **pod))
+    manifest = workload(main, kind=kind, volumes=[data], **pod)
+    manifest["spec"] |= {"podManagementPolicy": "OrderedReady"} if ordered else {}
+    return EchoSystem(namespace, manifest)
 
 
 def starts(system: EchoSystem) -> list[str]:
@@ -145,3 +147,19 @@ def test_a_rollback_does_not_hide_a_canary_that_broke_later(namespace, new, reas
     )
     assert (system.run("run", "--allow-upgrade"), reason in system.output) == (1, True), system.output
     system.assert_nothing_left()
+
+
+@pytest.mark.parametrize("then", [[BACK], []])
+def test_a_blocked_rollback_keeps_the_old_version_selected(namespace, then):
+    """An earlier pod breaks beside the canary. Deleting that pod must not spread the new version."""
+    canary = {"fault": "upgrade", "target": {"names": ["echo-1"]}}
+    system = start_system(namespace, ordered=True)
+    system.describe(canary, {"wait": "8s"}, *then, upgrade={"to": {"image": image(namespace, "2")}}, **QUICK)
+    before, run = workloads(namespace), system.start("run", "--allow-upgrade", "--out=out")
+    system.wait_for_event("revert.done")
+    namespace.kubectl("exec", "echo-0", "--", "sh", "-c", "rm /tmp/ready")
+    assert run.wait() == 3
+    assert "only when these are ready: echo-0" in (system.folder / "out/verdict.json").read_text()
+    namespace.kubectl("delete", "pod", "echo-0")
+    assert system.run("recover", "echo.yaml", "--wait=3m") == 0, system.output
+    assert (starts(system).count("2"), workloads(namespace)) == (1, before)

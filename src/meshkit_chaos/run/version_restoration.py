@@ -8,7 +8,7 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from meshkit_chaos.environments.protocol import ChangesVersions, Environment, ReadsOutput
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.errors import BlockedStart, EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import Kill, SelectVersion, Start, Stop, Version
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan.upgrade_steps import RESTORED_MEMBER_WATCH, RESTORED_SYSTEM_WATCH
@@ -49,6 +49,8 @@ async def restore_first_version(
             logger.info(f"restoring the first version of {member}, and checking that it stays up for {watch}")
             try:
                 identities[member] = await _move(environment, description, member, "old")
+            except BlockedStart as error:  # the old version stays selected, so the member gets it as soon as it can start
+                return (f"{NOT_RESTORED}: {error.with_hint}",)
             except EnvironmentProblem as error:
                 failures = await _find_exits(environment, identities, Duration(0)) | {member: error.with_hint}
             else:

@@ -17,7 +17,12 @@ from msgspec import UNSET, structs
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, gather_all
+from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
+    ActionContext,
+    explain_missing_pod,
+    fail_after,
+    gather_all,
+)
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_dispatch import PodLevers
 from meshkit_chaos.environments.kinds.kubernetes.actions.node_drain import fetch_zones
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import restore_resources
@@ -61,7 +66,7 @@ from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import kill_orphaned_commands
 from meshkit_chaos.environments.version_overrides import settings_of
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem, ExitedAtStartUp, FailedStart
+from meshkit_chaos.errors import BlockedStart, CannotRun, EnvironmentProblem, ExitedAtStartUp, FailedStart
 from meshkit_chaos.faults import (
     Impose,
     Kill,
@@ -376,8 +381,10 @@ class KubernetesEnvironment:
             yield
         except EnvironmentProblem as error:
             pod = self.scope.pods.last.get(member)
-            migration = pod.failed_migration_status.get("name") if pod is not None else None
-            if pod is None or not ((crashed := migration or self.scope.incidents.restart_failed(pod)) or pod.running):
+            if pod is None:
+                raise BlockedStart(error.message, hint=error.hint or await explain_missing_pod(self.scope, member)) from error
+            migration = pod.failed_migration_status.get("name")
+            if not ((crashed := migration or self.scope.incidents.restart_failed(pod)) or pod.running):
                 raise
             output = await fetch_log_tail(self.scope, MemberPod(pod.raw, migration or pod.container), self.secrets.redactor)
             if not output:  # the API server may be the cause

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
@@ -116,6 +116,17 @@ class ActionContext:
         """Return the reason why a member's pod is not ready."""
         pod = self.pods.last.get(member)
         return pod.not_ready_reason if pod is not None else "it has no pod"
+
+
+async def explain_missing_pod(scope: ActionContext, member: str) -> str:
+    """Return a hint if a StatefulSet is waiting for earlier pods before it creates this member's, or else an empty string."""
+    group, pods = scope.mesh.group_of(member), scope.pods.last
+    earlier = group.members[: group.members.index(member)]
+    unready = ", ".join(name for name in earlier if name not in pods or not pods[name].all_ready)
+    with suppress(EnvironmentProblem):
+        if unready and dig(await scope.pods.fetch_workload(group), "spec.podManagementPolicy") == "OrderedReady":
+            return f"{group.label} is OrderedReady, so it creates this pod only when these are ready: {unready}"
+    return ""
 
 
 def read_metadata(obj: KubeObject, key: str) -> str:
