@@ -97,7 +97,8 @@ def run(sandbox, *words):
         ("power-loss", "always", 1, {0}),
         pytest.param("power-loss", "everysec", 10, {9, 10}, marks=NIGHTLY),
         pytest.param("power-loss", "always", 10, {0}, marks=NIGHTLY),
-        pytest.param("kill", "everysec", 10, {0}, marks=NIGHTLY),
+        # While an fsync is slow, Redis postpones its writes, so this case needs an idle machine.
+        pytest.param("kill", "everysec", 10, {0}, marks=[NIGHTLY, pytest.mark.punctual]),
     ],
 )
 def test_redis_loses_only_unsynced_writes_and_only_without_power(sandbox, fault, sync, runs, losing):
