@@ -16,6 +16,7 @@ from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.protocol import ChangesVersions, CleansUpOtherRuns, HasHealthChecks
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
+from meshkit_chaos.logs import logger
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops
 from meshkit_chaos.run.fault_rollback_verification import describe_not_running, describe_not_serving, run_undo_calls
 from meshkit_chaos.run.member_state_restoration import ready_timeout_ns, undo_timeout_ns
@@ -25,7 +26,7 @@ from meshkit_chaos.run.rollback_after_crash import (
     lease_for_recovery,
     mark_accepted,
 )
-from meshkit_chaos.run.version_restoration import restore_first_version
+from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED, restore_first_version
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo.probe import ReadyCheck
 
@@ -75,7 +76,10 @@ async def recover_without_journal(folder: Path, run_folder: Path, *, known_dirty
 async def _undo_upgrade(environment: StandingEnvironment) -> RecoveryResult:
     """Restore the first version of the members that a run has left upgraded."""
     acted = isinstance(environment, ChangesVersions) and bool(await environment.member_versions.find_upgraded_members())
-    return RecoveryResult(acted=acted, left=await restore_first_version(environment, environment.state.description))
+    left = await restore_first_version(environment, environment.state.description)
+    if acted and not left:
+        logger.warning(f"warning: {DATA_NOT_CHECKED}")
+    return RecoveryResult(acted=acted, left=left)
 
 
 def _open_existing(folder: Path) -> StandingEnvironment:
