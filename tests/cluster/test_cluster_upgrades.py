@@ -159,7 +159,7 @@ def test_a_blocked_rollback_keeps_the_old_version_selected(namespace, then):
     system.wait_for_event("revert.done")
     namespace.kubectl("exec", "echo-0", "--", "sh", "-c", "rm /tmp/ready")
     assert run.wait() == 3
-    assert "only when these are ready: echo-0" in (system.folder / "out/verdict.json").read_text()
+    assert "the earlier ones (echo-0)" in (system.folder / "out/verdict.json").read_text()
     namespace.kubectl("delete", "pod", "echo-0")
     assert system.run("recover", "echo.yaml", "--wait=3m") == 0, system.output
     assert (starts(system).count("2"), workloads(namespace)) == (1, before)

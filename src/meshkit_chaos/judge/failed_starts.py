@@ -27,7 +27,8 @@ def judge_failed_starts(record: Record) -> Iterator[Finding]:
         reported.add(event.member)
         window = windows[event.node]
         in_revert = window.revert_intended is not None and window.revert_intended < entry.t
-        step = f"{'at the revert of' if in_revert else 'during'} {window.fault}"
+        later = "after" if window.fault == "upgrade" else "at the revert of"  # the revert of an upgrade is no rollback
+        step = f"{later if in_revert else 'during'} {window.fault}"
         step += describe_file_damage(record, window, event.member) or f" ({event.node})"
         excuse = _find_other_cause(record, event, since=event.unready_since or window.intended, until=entry.t)
         sentence = f"{event.member} could not start again {step}: {event.reason}"

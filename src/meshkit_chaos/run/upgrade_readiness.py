@@ -10,6 +10,7 @@ from typing import Final, Literal
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.protocol import Environment, SupervisesMembers
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.faults.upgrade import UPGRADE, target_version
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import InjectNode, Plan
@@ -20,6 +21,7 @@ from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.slo import CheckResult, Duration
 
 _CHECK_TIMEOUT: Final = Duration(5 * 10**9)
+_QUICK_CHECK_TIMEOUT: Final = Duration(10**9)
 _POLL_INTERVAL_S: Final = 0.5
 _MemberCheck = tuple[str, Literal["ready", "platform"]]
 
@@ -35,31 +37,36 @@ class UpgradeReadiness:
         """The checks that have passed in this run. The upgrade has not broken the others."""
         self._other_faults: set[str] = set()
         """The kinds of fault that have been active since all members were ready."""
-        self._follows_upgrade = False
         self._unready: dict[str, str] = {}
         self.last_upgrade = ""
         """The plan node of the latest upgrade, if there was one."""
 
     async def check_before(self, node: InjectNode, *, is_persistent: bool, crashed: Collection[str]) -> None:
-        """Check before each member's upgrade, and before the first other fault after it.
+        """Check before each injection, from the first upgrade on.
 
         Raises EnvironmentProblem if the node would spread a failing version in a persistent system.
         """
         is_upgrade = node.step.fault == UPGRADE.kind and not kind_of(self._plan.environment).virtual
-        if self.last_upgrade and not self._active.proofs and (is_upgrade or self._follows_upgrade):
+        if self.last_upgrade and not self._active.proofs:
             await self._require_ready()
-        elif is_upgrade:  # a wait would prolong the active faults, and they may be the cause
-            members = [name for name in self._plan.capabilities.members if not self._active.is_stopped(name)]
-            for member, reason in _failures(await self._find_pending(members)).items():
+        elif is_upgrade or (self.last_upgrade and "start" in CATALOGUE[node.step.fault].pulls):
+            # a wait would prolong the active faults, and they may be the cause
+            members = [name for name in self._plan.capabilities.members if not self._is_disrupted(name)]
+            within = _QUICK_CHECK_TIMEOUT if self._active.proofs else _CHECK_TIMEOUT
+            for member, reason in _failures(await self._find_pending(members, within)).items():
                 message = f"{member} was no longer ready, which another active fault may explain: {reason}"
                 self._emit(ev.ProblemNoted(where="upgrade", message=message))
-        self._follows_upgrade = is_upgrade
         if not is_upgrade:
             self._other_faults.add(node.step.fault)
         elif (failed := sorted({*self._unready, *crashed})) and is_persistent and target_version(node.step.parameters) == "new":
             raise EnvironmentProblem(f"the upgrade was stopped, because {', '.join(failed)} did not stay ready")
         else:
             self.last_upgrade = node.id
+
+    def _is_disrupted(self, member: str) -> bool:
+        """Return whether an active fault is restarting a member, or keeps it from responding."""
+        restarting = (proof.members for proof in self._active.proofs.values() if proof.fault.momentary)
+        return self._active.is_stopped(member) or any(member in members for members in restarting)
 
     async def check_at_end(self, is_aborted: Callable[[], bool]) -> None:
         """Check after the last step. This also waits for members that the platform has not checked since their start."""
@@ -72,7 +79,7 @@ class UpgradeReadiness:
         since, limit = self._clock.monotonic_ns(), readiness_limit(self._plan.scenario, self._plan.environment)
         members, is_announced = set(self._plan.capabilities.members), False
         while not is_aborted():
-            pending = await self._find_pending(members)
+            pending = await self._find_pending(members, _CHECK_TIMEOUT)
             members = {member for member, _ in pending} if needs_status else set(_failures(pending))
             if not members or self._clock.monotonic_ns() >= since + limit.ns:
                 self._record(_failures(pending), since)
@@ -92,7 +99,7 @@ class UpgradeReadiness:
                 )
             )
 
-    async def _find_pending(self, members: Collection[str]) -> dict[_MemberCheck, CheckResult | None]:
+    async def _find_pending(self, members: Collection[str], within: Duration) -> dict[_MemberCheck, CheckResult | None]:
         """Return the checks that have passed before, and now fail or have no result. Exits are reported elsewhere."""
         results: dict[_MemberCheck, CheckResult | None] = {}
         with contextlib.suppress(EnvironmentProblem):  # a failed observation proves nothing
@@ -102,7 +109,7 @@ class UpgradeReadiness:
                 statuses = await self._environment.read_readiness()
                 results |= {(name, "platform"): statuses.get(name) for name in running}
             if (ready := self._plan.environment.ready) is not None:
-                checks = (self._environment.check(name, ready.check, _CHECK_TIMEOUT) for name in running)
+                checks = (self._environment.check(name, ready.check, within) for name in running)
                 results |= {(name, "ready"): one for name, one in zip(running, await asyncio.gather(*checks), strict=True)}
         passing = {check for check, result in results.items() if result is not None and result.ok}
         self._passed |= passing

@@ -125,7 +125,7 @@ async def explain_missing_pod(scope: ActionContext, member: str) -> str:
     unready = ", ".join(name for name in earlier if name not in pods or not pods[name].all_ready)
     with suppress(EnvironmentProblem):
         if unready and dig(await scope.pods.fetch_workload(group), "spec.podManagementPolicy") == "OrderedReady":
-            return f"{group.label} is OrderedReady, so it creates this pod only when these are ready: {unready}"
+            return f"{group.label} is OrderedReady, so it creates this pod only when the earlier ones ({unready}) are ready"
     return ""
 
 
