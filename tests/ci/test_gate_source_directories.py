@@ -71,10 +71,11 @@ def test_a_failure_follows_both_directories_to_another_commit(team, gate, tmp_pa
 
 
 @pytest.mark.nightly
-def test_an_uncommitted_fix_gets_a_warning(team, capsys):
+@pytest.mark.parametrize("file", ["app/main.sh", "app/new.sh"])
+def test_an_uncommitted_change_gets_a_warning(team, capsys, file):
     """The result still counts, because release jobs stamp their version into the source."""
-    write_project(broken="app")
-    bad = team.push()
     write_project(broken="")
-    assert record(RUN + bad) == 0
+    commit = team.push()
+    Path(file).write_text(MAIN + "# changed")
+    assert record(RUN + commit) == 0
     assert "have uncommitted changes" in capsys.readouterr().err

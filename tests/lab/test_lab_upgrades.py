@@ -143,6 +143,8 @@ def test_the_last_release_is_the_newest_one_with_another_digest(place, tmp_path,
         ("echo '__version__ = \"2.0\"' >> server.py", "v1.0"),
         ("echo COMMIT = $(git rev-parse HEAD) >> server.py; chmod +x server.py", "v1.0"),
         ("echo more >> README.md; git -c user.name=t -c user.email=t@example.com commit -qam Document", "v1.0"),
+        *((f"mkdir docs; echo 1 > docs/{name}; git add docs", "v2.0") for name in ("schema.json", "api.yaml", "tables.sql")),
+        ("mkdir docs; echo 1 > docs/index.html; git add docs", "v1.0"),
         ("echo TIMEOUT = 2.0 >> server.py", "v2.0"),
         ("echo WIRE_VERSION = 2 >> about.py", "v2.0"),
         ("sed -i '$d' server.py", "v2.0"),
@@ -160,6 +162,35 @@ def test_a_stamped_checkout_of_a_release_does_not_upgrade_from_itself(tmp_path, 
         commit(tmp_path, f"v{version}.0")
     subprocess.run(["sh", "-c", f"{edit}; {script}"], cwd=tmp_path, check=True)
     assert with_last_release(load_environment_if_valid(tmp_path / "web.yaml")).upgrade.old.release == release
+
+
+@pytest.mark.parametrize(
+    "keys", [{"path": "app"}, {"path": "built", "build": ["cp", "-r", "app", "built"]}], ids=["source", "built"]
+)
+@pytest.mark.parametrize(
+    ("edit", "release"),
+    [
+        ("touch app/migration.py", None),
+        ("touch app/migration.py; echo more >> README.md", None),
+        ("echo 1 > app/migration.py; git add app", "v2.0"),
+        ("touch app/migration.py; echo migration.py > .gitignore", "v1.0"),
+        ("touch app/_version.py app/debug.log", "v1.0"),
+    ],
+)
+def test_untracked_source_does_not_make_the_run_skip_a_release(tmp_path, monkeypatch, keys, edit, release):
+    """The checkout may be that release or its successor, so the user must decide."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    (project := tmp_path / "project").joinpath("app").mkdir(parents=True)
+    write_project(project, {"from": "last-release"}, ONE, binaries={"server": keys | {"native": "any"}})
+    (project / "README.md").touch()
+    commit(project)
+    for version in "12":
+        write_server(project / "app/__main__.py", version)
+        git(project, "add", "app")
+        commit(project, f"v{version}.0")
+    subprocess.run(["sh", "-c", f"{edit}; cp -r app built"], cwd=project, check=True)
+    with contextlib.nullcontext() if release else pytest.raises(CannotRun, match=r"app/migration\.py"):
+        assert with_last_release(load_environment_if_valid(project / "web.yaml")).upgrade.old.release == release
 
 
 @nightly
@@ -289,7 +320,7 @@ def test_the_first_version_is_restored_after_the_runner_is_killed(place, tmp_pat
         shutil.rmtree(run.out)
     if lost != "runner":
         code, out, err = place.command("recover", "web")
-        assert code == 0, out + err
+        assert (code, "its data was not checked" in out + err) == (0, True), out + err
     if lost != "journal":
         assert place.command("recover", str(run.out))[1].count("its data was not checked") == 1
     assert (starts(tmp_path, "a"), starts(tmp_path, "b")) == (["1 - own", "2 1 own", "1 2 own"], ["1 - own"])
@@ -439,6 +470,18 @@ def test_a_later_step_does_not_hide_an_unready_member(place, tmp_path, new, then
     run = place.run("trial")
     assert run.ended(within=90) == (1 if unready else 0), run.said()
     assert (f"{unready} was no longer ready" in str(run.verdict().findings)) == bool(unready)
+
+
+@nightly
+@pytest.mark.parametrize("second", [{"fault": "kill", "hold": "1s"}, {"fault": "restart"}, {"fault": "stop", "hold": "1s"}])
+def test_a_second_fault_does_not_hide_an_unready_member(place, tmp_path, second):
+    """The first fault may be the cause, so the result is inconclusive."""
+    steps = ONE, {"fault": "restart", "target": {"names": ["b"]}}, {"wait": "3s"}, second | {"target": {"names": ["a"]}}, BACK
+    write_project(
+        tmp_path, {"from": OTHER}, *steps, own="turns-unready", ready={"http": {"url": URL + "ready"}, "within": "5s"}
+    )
+    run = place.run("trial")
+    assert (run.ended(within=90), [one.during for one in run.events(ev.StartFailed)]) == (2, [("restart",)]), run.said()
 
 
 @nightly

@@ -22,9 +22,10 @@ from meshkit_chaos.scenario.environment_file_model import BinaryDescription, Env
 _DIRECTORY: Final = "${environment.dir}"
 _CODE_SUFFIXES: Final = (".py", ".js", ".mjs", ".cjs", ".ts", ".rb", ".pl", ".php", ".lua", ".sh", ".bash", ".jar", ".dll")
 NOT_READ: Final = re.compile(
-    r"(docs?|\.github)/.*|(.*/)?(README.*|LICENSE.*|CHANGE(S|LOG).*|\.git\w+|chaos-[\w.-]+\.yaml|.*\.(md|rst|adoc))"
+    r"docs?/.*\.(txt|html|css|png|jpe?g|gif|svg|pdf)|\.github/.*"
+    r"|(.*/)?(README.*|LICENSE.*|CHANGE(S|LOG).*|\.git\w+|chaos-[\w.-]+\.yaml|.*\.(md|rst|adoc))"
 )
-"""Documentation and this tool's own files, which count only if a setting names them exactly."""
+"""Documentation and this tool's own files, which count only if a setting names them exactly. A schema is no documentation."""
 _PATH_END: Final = r"""[^\s,:;'"()]*"""
 _IMPORT: Final = re.compile(r"""(?m)^\s*(?:from|import)\s+(\w+)|(?:require\(|from )['"](?:\.+/)*([\w-]+)""")
 _PARENT_PATH: Final = re.compile(r"""(?:\.\./|\.\.['"]\s*[,/]\s*['"]|\.parent(?:\.parent|s\[[1-9]\])\s*/\s*['"])(\w[\w.-]*)""")

@@ -36,3 +36,8 @@ def find_edited_files(root: Path, *, tag: str, commit: str, rewritten: Collectio
     return {
         path for (path, span), lines in read_edits(root).items() if (path, span) not in rewritten and not is_stamp(path, lines)
     }
+
+
+def is_stamp_file(path: str) -> bool:
+    """Return whether a file is named like a generated stamp, such as ``_version.py`` or ``BuildInfo.cs``."""
+    return bool(re.fullmatch(r"(?i)[_.]*(git[_-]?)?(version|commit|revision|build)([_-]?info)?_*", Path(path).stem))

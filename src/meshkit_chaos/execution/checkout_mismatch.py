@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from meshkit_chaos.commit_builds.untracked_files import list_untracked
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.native_builds import read_build_report
@@ -27,7 +28,8 @@ def find_other_checkout(environment: EnvironmentDescription, commit: str, built:
     if tree_hash(source, Path()) in ("", tree):
         is_elsewhere = tree_hash(head, Path()) not in ("", tree)
         source = head if is_elsewhere and _uses_other_files(environment, head, tree) else ""
-    if not source and _has_changes(_source_paths(environment), tree):
+    paths = _source_paths(environment)
+    if not source and (_has_changes(paths, tree) or any(map(list_untracked, filter(Path.is_dir, paths)))):
         logger.warning(f"warning: this run is labelled commit={commit}, but its `binaries` have uncommitted changes")
     if not source or (source == head and run_git(Path(), "diff", "--quiet", tree, "--").returncode == 0):
         return ""  # in the second case, the commit's files were restored by hand

@@ -19,7 +19,8 @@ from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, InputFinder, list_changes
 from meshkit_chaos.commit_builds.python_imports import IMPORT_HINT, find_imports_outside_builds
 from meshkit_chaos.commit_builds.release_tags import list_releases
-from meshkit_chaos.commit_builds.version_stamps import find_edited_files
+from meshkit_chaos.commit_builds.untracked_files import find_untracked_inputs
+from meshkit_chaos.commit_builds.version_stamps import find_edited_files, is_stamp_file
 from meshkit_chaos.commit_builds.worktrees import open_worktrees
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.shared_template_variables import environment_values
@@ -63,6 +64,9 @@ def with_last_release(description: EnvironmentDescription) -> EnvironmentDescrip
         recipe = derive_recipe(description, repository, folder=folder, commit=head)
         with open_worktrees(cache, repository) as worktrees:
             builds = BuildCache(cache, recipe, worktrees=worktrees, clock=SystemClock(), report=logger.info)
+            if (newest := list_releases(repository, settings_of(description, "old").release, head=head)[0]) not in tags:
+                _check_untracked_files(builds, newest)
+                logger.info(f"skipping the release {newest}, which is the version that you have checked out")
             new = at_version(description, "new")
             images = load_driver(new).build_images(new, str) if recipe.builds_images(repository) else {}
             return _with_first_different(description, tags, builds, _hash_binaries(new), images, is_checkout=True)
@@ -110,6 +114,7 @@ def _with_first_different(
         commit = builds.repository.commit(f"refs/tags/{tag}")
         build = builds.require_build(commit)
         if is_checkout and _is_stamped_checkout(builds, tag, commit):
+            _check_untracked_files(builds, tag)
             logger.info(f"skipping the release {tag}, which differs from your checkout only in version stamps or documents")
             continue
         _require_complete_build(builds, tag, commit, edited)
@@ -134,6 +139,18 @@ def _is_stamped_checkout(builds: BuildCache, tag: str, release: Commit) -> bool:
         return False
     files = find_edited_files(builds.repository.root, tag=tag, commit=release.id, rewritten=builds.known[release.id].rewritten)
     return all(map(NOT_READ.fullmatch, files))
+
+
+def _check_untracked_files(builds: BuildCache, tag: str) -> None:
+    """Raise CannotRun if untracked source may make the checkout a new version. Either guess could test the wrong upgrade."""
+    found = find_untracked_inputs(builds.repository.root, builds.recipe)
+    if sources := [path for path, is_source in found.items() if is_source and not is_stamp_file(path)]:
+        raise CannotRun(
+            f"your checkout differs from {tag} only in untracked files, such as {sources[0]!r}",
+            hint=f"`git add` them to upgrade from {tag}, or list them in .gitignore to upgrade to {tag}",
+        )
+    if found:
+        logger.warning(f"warning: untracked files, such as {min(found)!r}, do not count as changes since {tag}")
 
 
 def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edited: Collection[str]) -> None:
@@ -208,7 +225,7 @@ def _require_own_dependencies(builds: BuildCache, tag: str, release: Commit, cha
 def _no_other_release(tags: list[str]) -> CannotRun:
     return CannotRun(
         f"there is no release to upgrade from: the new version is the same as {', '.join(tags)}",
-        hint="change the code first, or name another version in `upgrade.from`",
+        hint="change the code first and `git add` new files, or name another version in `upgrade.from`",
     )
 
 
