@@ -286,6 +286,17 @@ def test_a_new_version_that_refuses_every_write_cannot_pass(place, tmp_path):
     assert (run.ended(within=90), "acknowledged after the upgrade" in str(run.verdict().findings)) == (2, True), run.said()
 
 
+@nightly
+@pytest.mark.parametrize("step", [ONE, ALL, {"fault": "restart", "target": {"names": ["a"]}}])
+def test_a_crash_during_the_final_read_cannot_pass(place, tmp_path, step):
+    """That read comes after the verification."""
+    write_project(tmp_path, {"from": OTHER}, step, own="dies-on-read", members=["a"])
+    add_set_workload(tmp_path)
+    run = place.run("trial")
+    assert run.ended(within=90) in ({1} if step["fault"] == "upgrade" else {1, 2}), run.said()
+    assert [one.member for one in run.events(ev.MemberDied)] == ["a"]
+
+
 def start_persistent(place: Sandbox, *steps: dict, new: str = "2") -> None:
     write_project(place.folder, {"to": OTHER}, *steps, own="1", other=new)
     code, _, err = place.command("env", "up", "web.yaml")

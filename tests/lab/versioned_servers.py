@@ -27,6 +27,8 @@ started = time.monotonic()
 while True:
     with server.accept()[0] as client:
         path = b"".join(client.recv(4096).split()[1:2]).decode().partition("?")[0]
+        if VERSION == "dies-on-read" and (name, path) == ("a", "/all"):
+            sys.exit("fatal: cannot list the values")
         if path[1:].isdecimal():
             if VERSION == "read-only":
                 continue

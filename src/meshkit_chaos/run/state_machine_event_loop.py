@@ -13,7 +13,13 @@ from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.api_gateway_outage_detector import watch_gateway
-from meshkit_chaos.environments.protocol import Environment, HasHealthChecks, ListsProcesses, ReportsIncidents
+from meshkit_chaos.environments.protocol import (
+    Environment,
+    HasHealthChecks,
+    ListsProcesses,
+    ReportsIncidents,
+    SupervisesMembers,
+)
 from meshkit_chaos.errors import ChaosError, JournalUnwritable
 from meshkit_chaos.faults import CATALOGUE, MemberState, Start
 from meshkit_chaos.indicators import JournalFacts
@@ -49,6 +55,8 @@ from meshkit_chaos.slo import Duration
 
 _BUILD_REMOVAL_NS: Final = 90 * 10**9
 """Extra time for the teardown to delete the copy of a build with many files."""
+_EXIT_REPORT_LAG_S: Final = 1.5
+"""The kubelet lists its containers once a second."""
 _SIGNAL_GRACE_S: Final = 0.01
 _WRITE_AHEAD_EVENTS: Final = (ev.FaultIntended, ev.DeployIntended)
 
@@ -559,13 +567,17 @@ class Engine:
 
     async def _stop_measuring(self) -> None:
         """Stop the workloads and the sampling. Invariants are still sampled during the workloads' final read."""
-        if self._workloads.running and not self._state.abort:
+        if has_final_read := self._workloads.running and not self._state.abort:
             await self._collector.prepare_for_final_read()
             self._append(ev.FinalReadStarted())
         else:
             await self._collector.stop()
         await self._workloads.finish(aborted=lambda: bool(self._state.abort))
         await self._collector.stop()
+        if has_final_read and not self._state.abort:  # reading all data may crash a member
+            if isinstance(self._environment, SupervisesMembers):
+                await asyncio.sleep(_EXIT_REPORT_LAG_S)
+            await self._check_members()
         for incident in self._environment.take_incidents() if isinstance(self._environment, ReportsIncidents) else ():
             self._append(incident)
 
