@@ -343,6 +343,19 @@ def test_moved_source_directory_is_found_in_an_older_commit(project: MadeUpRepos
     assert "identical" in compare_last_commit(code=0)["sentence"]
 
 
+@pytest.mark.parametrize(("twin", "is_deleted"), [("aaa", True), ("app_v2", False), ("variants/dev", True)])
+def test_the_origin_of_a_move_is_not_guessed_among_similar_directories(project, twin, is_deleted):
+    """The older commit may have run either of them."""
+    untrack_chaos_directory(project)
+    old = project.commit("Copy", {f"{twin}/{file.name}": file.read_text() for file in Path("app").glob("*.py")})
+    project.git("mv", twin, "src")
+    if is_deleted:
+        project.git("rm", "-r", "app")
+    project.git("add", "chaos")
+    project.commit("Move", mesh(app="path: ../src"))
+    assert "no single earlier place" in "".join(project.tool("compare", old, "HEAD", *FILE, code=2))
+
+
 @pytest.mark.parametrize(("moved_to", "path"), [("src/app", "src"), ("src/app", "src/app"), ("lib", "lib")])
 @pytest.mark.parametrize("new", ["HEAD", "HEAD~1"])
 def test_change_before_a_move_is_compared(project: MadeUpRepository, moved_to: str, path: str, new: str) -> None:

@@ -10,6 +10,7 @@ import os
 import re
 import shutil
 import subprocess
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -33,6 +34,8 @@ _REVERTS: Final = re.compile(r"^This reverts commit ([0-9a-f]{40,64})", re.MULTI
 _SUBMODULE: Final = re.compile(r"160000 (\w+) 0\t(.+)")
 _IGNORED_GIT_VARIABLES: Final = ("GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR")
 _FETCH_HINT: Final = "in a shallow clone, run `git fetch --unshallow`; for another repository, use --source"
+_NOT_DEPLOYED: Final = frozenset(("docs", "examples", "test", "tests"))
+_COMMON_NAMES: Final = frozenset(("__init__.py", "README.md", ".gitignore", ".gitkeep"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,10 +103,30 @@ class SourceRepository:
         return self._git_output("diff-tree", *options, old.id, new.id, "--").split("\0")[:-1]
 
     def path_before_move(self, path: Path, old: Commit, new: Commit) -> Path:
-        """Return where ``old`` has a file or directory of ``new``, or the same path unless all moved files agree on that.
+        """Return where ``old`` has a file or directory of ``new``, or the same path if that is unknown or ambiguous."""
+        origin = self._follow_moves(path, old, new)
+        if origin == path:
+            return path
+        similar = self._find_similar_paths(origin, old)
+        is_only_namesake = origin.name == path.name and all(one.name != path.name for one in similar)
+        return origin if is_only_namesake or not similar else path
 
-        Each move is found in the commit that made it, because git does not recognize a file that has changed much since.
+    def _find_similar_paths(self, path: Path, commit: Commit) -> list[Path]:
+        """Return the other places with most of a path's file names, such as ``conf/dev`` for ``conf/prod``.
+
+        The commit may have run any of them, and git cannot tell which of two identical files was moved.
         """
+        files = [Path(name) for name in self._git_output("ls-tree", "-r", "-z", "--name-only", commit.id).split("\0")[:-1]]
+        others = [file for file in files if not file.is_relative_to(path) and _NOT_DEPLOYED.isdisjoint(file.parts)]
+        if path in files:
+            return [file for file in others if file.name == path.name]
+        inside = (file for file in files if file.is_relative_to(path) and file.name not in _COMMON_NAMES)
+        names = {file.relative_to(path) for file in inside}
+        counts = Counter(folder for file in others for folder in file.parents if file.relative_to(folder) in names)
+        return [folder for folder, count in counts.items() if 2 * count >= len(names)]
+
+    def _follow_moves(self, path: Path, old: Commit, new: Commit) -> Path:
+        """Find each move in the commit that made it, because git does not recognize a file that has changed much since."""
         current, until = path, new.id
         while not self.has_source(current, old):
             touching = self._git_output("rev-list", "--topo-order", f"{old.id}..{until}", "--", str(current)).split()

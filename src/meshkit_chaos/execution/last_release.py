@@ -171,7 +171,7 @@ def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edite
             hint=IMPORT_HINT,
         )
     _require_own_dependencies(builds, tag, release, changed)
-    _warn_about_shared_files(builds, tag, release, changed)
+    _warn_about_assumptions(builds, tag, release, changed)
 
 
 def _find_newer_test_files(builds: BuildCache, release: Commit, changed: Collection[str]) -> set[str]:
@@ -183,12 +183,16 @@ def _find_newer_test_files(builds: BuildCache, release: Commit, changed: Collect
     return {path for path in inside if not repository.has_source(Path(path), release)}
 
 
-def _warn_about_shared_files(builds: BuildCache, tag: str, release: Commit, changed: set[str]) -> None:
-    """Name the changed files that both versions take from the checkout."""
+def _warn_about_assumptions(builds: BuildCache, tag: str, release: Commit, changed: set[str]) -> None:
+    """Name the changed files that both versions take from the checkout, and the paths that are only inferred."""
     recipe, repository = builds.recipe, builds.repository
     shared = InputFinder(builds, changed, []).find_inputs(release, has_same_builds=False)
     shared |= {path for path in changed & {recipe.document} if repository.has_source(Path(path), release)}
     shared |= _find_borrowed_sources(builds, release)
+    for path in (Path(one.path) for one in recipe.varied if not one.build):
+        origin = repository.path_before_move(path, release, recipe.commit)
+        if origin != path and not (recipe.document and repository.has_source(Path(recipe.document), release)):
+            logger.warning(f"warning: {tag} has no {str(path)!r}, so it runs {str(origin)!r}, which was later moved there")
     if shared:
         logger.warning(
             f"warning: {tag} runs with the current {format_list(map(repr, sorted(shared)))}, whose changes are not tested"
