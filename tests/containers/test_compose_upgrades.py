@@ -198,6 +198,10 @@ def test_an_irreversible_upgrade_keeps_the_project_running_until_it_is_accepted(
         run = corner.run("trial", "--allow-upgrade")
         assert run.ended(within=180) == 3, run.said()
         assert "fatal: newer data" in run.said()
+        (tmp_path / "alias.yaml").write_text((tmp_path / "mesh.yaml").read_text().replace("name: mesh", "name: alias"))
+        before = containers_of(engine)
+        code, out, err = corner.command("run", "--env=alias.yaml", "--allow-upgrade", "--wait=1m", within=120)
+        assert (code, "recover mesh" in out + err, containers_of(engine)) == (2, True, before), out + err
         code, out, err = corner.command("recover", "mesh", "--accept", "--wait=1m")
         assert code == 0, out + err
         assert [(name, state) for name, _, state, _ in containers_of(engine)] == [

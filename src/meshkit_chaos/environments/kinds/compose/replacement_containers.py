@@ -22,6 +22,7 @@ from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 _ORIGINAL_ID: Final = "meshkit-chaos.replaces"
+_UPGRADED_BY: Final = "meshkit-chaos.upgraded-by"
 _PARKED_NAME: Final = re.compile(r"(?P<name>.+)-before-upgrade\.(?P<policy>[a-z-]+)\.(?P<retries>\d+)")
 _START_BLOCKER: Final = "blocked-until-meshkit-chaos-recover"
 """A network that does not exist. Docker cannot start a container that is connected to it, and names it in the error."""
@@ -74,7 +75,11 @@ class ReplacementContainers:
         image, image_id = self._new_images[member]
         defaults = (await self._engine.get(f"/images/{original.facts['Image']}/json") or {}).get("Config") or {}
         config = without_image_defaults(original, defaults) | {"Image": image, "HostConfig": _with_same_volumes(original)}
-        config["Labels"] |= {_ORIGINAL_ID: original.id, "com.docker.compose.image": image_id}
+        config["Labels"] |= {
+            _ORIGINAL_ID: original.id,
+            _UPGRADED_BY: self._description.name,
+            "com.docker.compose.image": image_id,
+        }
         endpoints = {name: {key: one.get(key) for key in _ENDPOINT_SETTINGS} for name, one in original.networks.items()}
         endpoints.pop(_START_BLOCKER, None)
         for endpoint in endpoints.values():  # Docker adds each container's own id
@@ -117,8 +122,16 @@ class ReplacementContainers:
             await self._engine.request("POST", f"{container.path}/rename", name=name)
 
     async def _original_of(self, container: Container) -> Container | None:
-        original = container.labels.get(_ORIGINAL_ID)
-        return await self._containers.find_by_id(original) if original else None
+        """Return the container that a copy replaces. Raises EnvironmentProblem if another environment made the copy."""
+        original_id = container.labels.get(_ORIGINAL_ID)
+        original = await self._containers.find_by_id(original_id) if original_id else None
+        owner = container.labels.get(_UPGRADED_BY, self._description.name)
+        if original is not None and owner != self._description.name:
+            raise EnvironmentProblem(
+                f"an earlier run left this project upgraded, as the environment {owner}",
+                hint=f"run `meshkit-chaos recover {owner}`, with --accept to keep the new version",
+            )
+        return original
 
     async def describe_new_version(self, old: MemberUp) -> MemberUp:
         image, image_id = self._new_images.get(old.name, (old.binary, old.binary_digest))
