@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,9 @@ from made_up_repository import MadeUpRepository
 from private_docker_engine import run_checked
 from small_compose_project import TWO_MEMBER_MESH, write_project
 
+from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.checkout_mismatch import find_other_checkout
+from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.input_files import load_environment_if_valid
 
@@ -78,6 +81,26 @@ def test_a_run_with_another_commits_context_or_mount_is_marked(tmp_path, monkeyp
     environment = load_environment_if_valid(Path("mesh.yaml"))
     old, new = run_checked("git", "rev-parse", "HEAD~1", "HEAD").split()
     assert [find_other_checkout(environment, commit, None) for commit in (old, new)] == [new if is_used else "", ""]
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize(("old", "new"), [("old.dockerfile", "Dockerfile"), ("docker-compose.yml", "compose.yaml")])
+@pytest.mark.parametrize("is_edited", [True, False])
+def test_a_release_is_not_built_with_a_renamed_and_edited_file(tmp_path, monkeypatch, old, new, is_edited):
+    """Both versions would get the edit. A mere rename is harmless."""
+    compose = "services: {node: {build: {context: ., args: {A: '1'}}}}"
+    write_project(tmp_path / "files", TWO_MEMBER_MESH + "upgrade: {from: last-release}", compose)
+    (tmp_path / "files/Dockerfile").write_text("FROM local/busybox\nARG A\nENV B=1\nCOPY serve.sh /")
+    (tmp_path / "files" / new).rename(tmp_path / "files" / old)
+    project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files={"serve.sh": ""})
+    project.git("tag", "v1.0")
+    project.git("mv", old, new)
+    project.commit(
+        "Change", {"serve.sh": SERVE, new: (project.folder / new).read_text().replace("1", "2" if is_edited else "1")}
+    )
+    monkeypatch.setenv("XDG_CACHE_HOME", str(project.home))
+    with pytest.raises(CannotRun, match=old) if is_edited else nullcontext():
+        assert with_last_release(load_environment_if_valid(project.folder / "mesh.yaml")).upgrade.old.release == "v1.0"
 
 
 @pytest.mark.nightly

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
@@ -37,6 +38,8 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_list
 
+_DOCKERFILE: Final = re.compile(r"(?i)(docker|container)file[^/]*$")
+_COMPOSE_FILE: Final = re.compile(r"compose[^/]*\.ya?ml$")
 _MAX_RELEASES: Final = 10
 _CACHE_WAIT: Final = Duration(3600 * 10**9)
 
@@ -171,6 +174,7 @@ def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edite
             hint=IMPORT_HINT,
         )
     _require_own_dependencies(builds, tag, release, changed)
+    _require_own_image_recipe(builds, tag, release)
     _warn_about_assumptions(builds, tag, release, changed)
 
 
@@ -223,6 +227,27 @@ def _require_own_dependencies(builds: BuildCache, tag: str, release: Commit, cha
         raise CannotRun(
             f"{tag} needs other packages ({format_list(map(repr, sorted(lists)))}), but would use the installed ones",
             hint=f"{DEPENDENCY_HINT}, or select another interpreter with `vars` under `upgrade.from`",
+        )
+
+
+def _require_own_image_recipe(builds: BuildCache, tag: str, release: Commit) -> None:
+    """Raise CannotRun if newer files have built a release's image, in place of its own Dockerfile or build arguments."""
+    repository, recipe, build = builds.repository, builds.recipe, builds.known[release.id]
+    if not build.images:
+        return
+    used = (recipe.to_repository_path(one, repository) for one in (*recipe.sources.dockerfiles, *recipe.sources.inputs))
+    newer = [path for path in used if path and not repository.has_source(path, release)]
+    lost = repository.lost_paths(release, recipe.commit, only="D")
+    replaced = [path for path in lost if _DOCKERFILE.search(path) and any(_DOCKERFILE.search(str(one)) for one in newer)]
+    if any(one.suffix in {".yaml", ".yml"} for one in newer):
+        for path in filter(_COMPOSE_FILE.search, repository.lost_paths(release, recipe.commit, only="DM")):
+            is_read = any(recipe.to_repository_path(one, repository) == Path(path) for one in recipe.sources.inputs)
+            text = git_output(repository.root, "cat-file", "blob", f"{release.id}:{path}")
+            replaced += [path] if not is_read and re.search(r"\b(args|target):", text) else []
+    if replaced:
+        raise CannotRun(
+            f"the image of {tag} would be built with newer files instead of its own {format_list(map(repr, replaced))}",
+            hint=f"build or pull the image of {tag}, and name it in `upgrade.from.image`",
         )
 
 
