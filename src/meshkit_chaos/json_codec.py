@@ -77,6 +77,11 @@ def _wrapper_struct(target_type: Any) -> Any:
     return msgspec.defstruct("Holding", [("value", target_type)])
 
 
+def to_json_data(value: object) -> Any:
+    """Convert a value to data that equals its copy from a record. ``to_plain_data`` keeps tuples, which JSON does not."""
+    return msgspec.json.decode(msgspec.json.encode(to_plain_data(value)))
+
+
 def to_plain_data(value: object) -> Any:
     """Convert a value to plain dicts, lists, strings and numbers."""
     return msgspec.to_builtins(value, enc_hook=_encode_hook)

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from meshkit_chaos.json_codec import to_plain_data
+from meshkit_chaos.json_codec import to_json_data
 from meshkit_chaos.slo import Duration
 
 HELPER_IMAGE: Final = "meshkit-chaos-helper:1"
@@ -41,4 +41,4 @@ class ComposeSettings(Struct, frozen=True, kw_only=True):
     def to_recorded_data(self) -> dict[str, Any]:
         """Return the settings as plain data. Newer keys are omitted unless set, so that older runs stay comparable."""
         newer = {"services", "shared", "fixed_stop_timeout", "built_images"}
-        return {key: value for key, value in to_plain_data(self).items() if value or key not in newer}
+        return {key: value for key, value in to_json_data(self).items() if value or key not in newer}

@@ -7,7 +7,7 @@ from typing import Any, Final, Literal
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.json_codec import to_plain_data
+from meshkit_chaos.json_codec import to_json_data
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Duration
 
@@ -74,7 +74,7 @@ class KubernetesSettings(Struct, frozen=True, kw_only=True):
     def to_recorded_data(self) -> dict[str, Any]:
         """Return the settings without unused newer keys, so that the digest of an existing file stays the same."""
         newer = ("helper_image", "groups", "dependency_ports")
-        return {key: value for key, value in to_plain_data(self).items() if value or key not in newer}
+        return {key: value for key, value in to_json_data(self).items() if value or key not in newer}
 
     def group_of(self, member: str) -> MemberGroup:
         return next(group for group in self.groups if member in group.members)
