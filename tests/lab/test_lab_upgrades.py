@@ -361,7 +361,7 @@ def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(pla
     [
         ("2", ""),
         ("spoils-data", "up was not good"),
-        *((new, "of the workload values") for new in ("moves-data", "half-migrated", "drops-data")),
+        *((new, "of the workload values") for new in ("moves-data", "half-migrated", "drops-data", "dies-later")),
     ],
 )
 def test_the_restored_version_must_work_and_have_its_data(place, tmp_path, new, problem):

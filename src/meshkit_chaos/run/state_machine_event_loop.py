@@ -461,8 +461,10 @@ class Engine:
             self.emit(ev.ProblemNoted(where="upgrade", message="; ".join(differences), rules_out_pass=True))
         await self._stop_measuring()
         stored, versions = await self._workloads.read_stored_values(), self._executor.versions
-        # The new version may be down, or may already have lost what the system held before the upgrade.
-        stored = {name: added | stored.get(name, set()) for name, added in self._added_before.items()}
+        # The new version may already have lost what the system held before, and a crashed member cannot list its values.
+        has_crashed = self._executor.failed_starts.down or (self._deaths is not None and self._deaths.dead)
+        acknowledged = self._workloads.added_values() if has_crashed else self._added_before
+        stored = {name: added | stored.get(name, set()) for name, added in acknowledged.items()}
         if problems := await restore_first_version(
             self._environment, self._plan.environment, interrupted=versions.interrupted, rolled_back=versions.rolled_back
         ):
