@@ -114,7 +114,7 @@ class SourceRepository:
     def _find_similar_paths(self, path: Path, commit: Commit) -> list[Path]:
         """Return the other places with most of a path's file names, such as ``conf/dev`` for ``conf/prod``.
 
-        The commit may have run any of them, and git cannot tell which of two identical files was moved.
+        The commit may have run any of them, and git cannot determine which of two identical files was moved.
         """
         files = [Path(name) for name in self._git_output("ls-tree", "-r", "-z", "--name-only", commit.id).split("\0")[:-1]]
         others = [file for file in files if not file.is_relative_to(path) and _NOT_DEPLOYED.isdisjoint(file.parts)]
