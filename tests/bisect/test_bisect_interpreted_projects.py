@@ -353,7 +353,7 @@ def test_the_origin_of_a_move_is_not_guessed_among_similar_directories(project, 
         project.git("rm", "-r", "app")
     project.git("add", "chaos")
     project.commit("Move", mesh(app="path: ../src"))
-    assert "no single earlier place" in "".join(project.tool("compare", old, "HEAD", *FILE, code=2))
+    assert "unknown or ambiguous" in "".join(project.tool("compare", old, "HEAD", *FILE, code=2))
 
 
 @pytest.mark.parametrize(("moved_to", "path"), [("src/app", "src"), ("src/app", "src/app"), ("lib", "lib")])

@@ -332,7 +332,9 @@ class BuildCache:
         if not (root / binary.folder).is_dir():
             raise EnvironmentProblem(f"{binary.name}: this commit has no directory {binary.folder}")
         if not binary.build and not (root / binary.path).exists():
-            raise EnvironmentProblem(f"{binary.name}: this commit has no {binary.path}, and no single earlier place for it")
+            raise EnvironmentProblem(
+                f"{binary.name}: this commit has no {binary.path}, and its earlier location is unknown or ambiguous"
+            )
         marker_env = self.worktrees.marker_env
         built = build(
             structs.replace(binary, pass_on=(*binary.pass_on, *marker_env)),

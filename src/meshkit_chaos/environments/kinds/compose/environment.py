@@ -362,7 +362,7 @@ class ComposeEnvironment:
 
     async def read_crash_output(self, member: str) -> str:
         with contextlib.suppress(EnvironmentProblem):
-            if (await self.containers.require(member)).facts["RestartCount"]:  # only the restart policy raises it
+            if (await self.containers.require(member)).restarts:  # only the restart policy raises it
                 return await self.last_output(member)
         return ""
 
