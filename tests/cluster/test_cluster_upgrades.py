@@ -98,6 +98,8 @@ def test_an_irreversible_upgrade_blocks_runs_until_it_is_accepted(namespace, ste
     assert "the first version could not be restored" in system.output
     assert system.run("run", "--allow-upgrade", "--wait=2m", MESHKIT_CHAOS_STATE=str(system.folder / "elsewhere")) == 2
     assert "in the middle of an upgrade" in system.output
+    (system.folder / "alias.yaml").write_text("{version: 1, extends: echo.yaml, name: alias}")
+    assert (system.run("run", "--env=alias.yaml", "--allow-upgrade"), "shares its members" in system.output) == (3, True)
     assert system.run("recover", "echo.yaml", "--accept", "--wait=2m") == 0, system.output
     spec = namespace.get("statefulset", "echo")["spec"]
     assert (spec["updateStrategy"]["type"], spec["template"]["spec"]["containers"][0]["image"]) == ("RollingUpdate", new)

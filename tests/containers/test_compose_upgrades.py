@@ -180,6 +180,8 @@ def test_a_running_project_gets_its_original_containers_back(corner, engine, tmp
             if "compose" in killed:
                 subprocess.run([*compose, *killed.split()[3:]], check=False)
                 assert [one for one in containers_of(engine) if "before-upgrade" in one[0] and one[2] == "running"] == []
+            (tmp_path / "alias.yaml").write_text("{version: 1, extends: mesh.yaml, name: alias}")
+            assert corner.command("run", "--env=alias.yaml", "--allow-upgrade", within=120)[0] == 3
             run = corner.start("recover", "mesh", "--wait=1m")
         assert run.ended(within=180) == 0, run.said() + run.printed()
         assert containers_of(engine) == before
@@ -201,7 +203,9 @@ def test_an_irreversible_upgrade_keeps_the_project_running_until_it_is_accepted(
         (tmp_path / "alias.yaml").write_text((tmp_path / "mesh.yaml").read_text().replace("name: mesh", "name: alias"))
         before = containers_of(engine)
         code, out, err = corner.command("run", "--env=alias.yaml", "--allow-upgrade", "--wait=1m", within=120)
-        assert (code, "recover mesh" in out + err, containers_of(engine)) == (2, True, before), out + err
+        assert (code, "recover mesh" in out + err, containers_of(engine)) == (3, True, before), out + err
+        corner.command("recover", "alias", "--accept", "--wait=1m", within=120)
+        assert containers_of(engine) == before
         code, out, err = corner.command("recover", "mesh", "--accept", "--wait=1m")
         assert code == 0, out + err
         assert [(name, state) for name, _, state, _ in containers_of(engine)] == [

@@ -18,7 +18,7 @@ from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids, state_root
 from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.environments.state_directory import load_owned_state
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.errors import ChaosError, EnvironmentProblem
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 
@@ -55,6 +55,16 @@ def find_namesakes(name: str) -> Iterator[str]:
                 if other != _id_with_digest(name, registered_system(other)):
                     continue
             yield other
+
+
+def have_common_members(first_id: str, second_id: str) -> bool:
+    """Return whether two registered environments share a member, such as a service of one Compose project."""
+    with contextlib.suppress(ChaosError):  # recovery reports unreadable state
+        first, second = (load_owned_state(environment_folder(one)) for one in (first_id, second_id))
+        if first is not None and second is not None and first.description.kind == second.description.kind:
+            driver = load_driver(first.description)
+            return bool(driver.identify_members(first) & driver.identify_members(second))
+    return False
 
 
 @contextlib.contextmanager

@@ -22,12 +22,18 @@ from meshkit_chaos.environments.kinds.driver import (
     load_driver,
     require_supported_faults,
 )
-from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.protocol import MustBeClaimed
 from meshkit_chaos.environments.state_directory import EnvironmentState, OpenRun, Quarantine
-from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, JournalDamaged, JournalUnwritable
+from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentBusy, EnvironmentDirty, JournalDamaged, JournalUnwritable
 from meshkit_chaos.execution.busy_retry import retry_while_busy
-from meshkit_chaos.execution.environment_ids import choose_environment_id, identify_system, lock_registry, registered_system
+from meshkit_chaos.execution.environment_ids import (
+    choose_environment_id,
+    have_common_members,
+    identify_system,
+    lock_registry,
+    registered_system,
+)
 from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_request, grant_commands
 from meshkit_chaos.logs import logger
 from meshkit_chaos.network.member_http_clients import require_usable_certificates
@@ -76,6 +82,7 @@ class PersistentRunTarget:
         try:
             environment = self._load_environment()
             _require_clean(self._folder, environment_id)
+            _require_clean_aliases(environment_id)
         except ChaosError:
             self.close()
             raise
@@ -302,3 +309,27 @@ def _require_clean(folder: Path, environment_id: str) -> None:
         raise EnvironmentDirty(
             f"a run on environment {environment_id} crashed and was never rolled back: {unfinished.run}", hint=hint
         )
+
+
+def _require_clean_aliases(environment_id: str) -> None:
+    """Raise EnvironmentDirty if a run under another environment name has left the same members dirty."""
+    for other in list_environment_ids():
+        folder = environment_folder(other)
+        if other != environment_id and have_common_members(environment_id, other) and _needs_recovery(folder):
+            raise EnvironmentDirty(
+                f"environment {environment_id} shares its members with environment {other}, which is dirty",
+                hint=f"meshkit-chaos recover {other}",
+            )
+
+
+def _needs_recovery(folder: Path) -> bool:
+    """Return whether an environment that this process has not locked is dirty, or has a run that crashed."""
+    if env_state.load_quarantine(folder) is not None:
+        return True
+    if env_state.load_open_run(folder) is None:
+        return False
+    try:
+        os.close(_lock_environment(folder, Duration(0)))
+    except EnvironmentBusy:  # the run is still in progress
+        return False
+    return (unfinished := env_state.load_open_run(folder)) is not None and not touched_nothing(Path(unfinished.run))

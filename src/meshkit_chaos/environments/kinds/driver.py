@@ -5,7 +5,7 @@ Runs, ``env``, ``recover`` and ``doctor`` use only this interface, and never bra
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from importlib import import_module
 from pathlib import Path
@@ -146,6 +146,10 @@ class Driver:
     def identify_registered_system(self, state: EnvironmentState) -> str:
         """Return what ``identify_system`` returned at registration. Override this if that depends on more than the file."""
         return self.identify_system(state.description)
+
+    def identify_members(self, state: EnvironmentState) -> frozenset[Hashable]:
+        """Return values that two registered environments have in common if they share a member, whatever their names."""
+        return frozenset()
 
     def create_simulation(self, request: EnvironmentRequest, clock: Clock) -> Environment:
         """Return an environment that runs in virtual time on ``clock``. Raises CannotRun if this kind cannot do that."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing, suppress
 from dataclasses import replace
 from pathlib import Path
@@ -33,7 +33,10 @@ from meshkit_chaos.environments.kinds.compose.fault_requirements import (
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     open_containers,
     project_name_for_marker,
+    project_name_of,
     resolve_state,
+    saved_engine_variables,
+    specs_by_service,
 )
 from meshkit_chaos.environments.kinds.compose.logs import collect_container_logs
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
@@ -171,6 +174,11 @@ class ComposeDriver(Driver):
         state = _run_preflight(_resolve_existing_project(request))
         save_state(request.folder, state)
         return state
+
+    def identify_members(self, state: EnvironmentState) -> frozenset[Hashable]:
+        engine = frozenset(saved_engine_variables(state).items())
+        services = (service for service, spec in specs_by_service(state).items() if spec.is_mesh_member)
+        return frozenset((engine, project_name_of(state), service) for service in services)
 
     def open(self, state: EnvironmentState, folder: Path) -> StandingEnvironment:
         return ComposeEnvironment(state, folder)

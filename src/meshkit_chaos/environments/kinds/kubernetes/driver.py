@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Hashable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final
@@ -74,6 +74,14 @@ class KubernetesDriver(Driver):
     def identify_registered_system(self, state: EnvironmentState) -> str:
         pinned = state.members[0].values
         return f"namespace {pinned['member.namespace']} of {pinned['cluster.server']}"
+
+    def identify_members(self, state: EnvironmentState) -> frozenset[Hashable]:
+        groups = (
+            one
+            for one in resolve_settings(state.description).groups
+            if one.members[0] not in state.description.dependency_names
+        )
+        return frozenset((self.identify_registered_system(state), group.kind, group.workload) for group in groups)
 
     def open(self, state: EnvironmentState, folder: Path) -> KubernetesEnvironment:
         """Open a saved environment, and allow its commands, which the user approved before the state was written."""
