@@ -461,10 +461,7 @@ class Engine:
             self.emit(ev.ProblemNoted(where="upgrade", message="; ".join(differences), rules_out_pass=True))
         await self._stop_measuring()
         stored, versions = await self._workloads.read_stored_values(), self._executor.versions
-        # The new version may already have lost what the system held before, and a crashed member cannot list its values.
-        has_crashed = self._executor.failed_starts.down or (self._deaths is not None and self._deaths.dead)
-        acknowledged = self._workloads.added_values() if has_crashed else self._added_before
-        stored = {name: added | stored.get(name, set()) for name, added in acknowledged.items()}
+        stored = {name: added | stored.get(name, set()) for name, added in self._required_values().items()}
         if problems := await restore_first_version(
             self._environment, self._plan.environment, interrupted=versions.interrupted, rolled_back=versions.rolled_back
         ):
@@ -480,6 +477,20 @@ class Engine:
             find_lost_values(self._plan, self._workloads, stored, self._clock),
         )
         return differences or tuple(f"{BROKEN_BY_RESTORING}: {problem}" for problem in (*bad, *lost))
+
+    def _required_values(self) -> dict[str, set[Hashable]]:
+        """Return the acknowledged values that the restored version must have, even if the members no longer return them."""
+        acknowledged = self._workloads.added_values()
+        if self._executor.failed_starts.down or (self._deaths is not None and self._deaths.dead):
+            return acknowledged  # a crashed member cannot list its values
+        if self._executor.versions.rolled_back:  # the scenario's own rollback may have lost them
+            may_lose = {
+                one.indicator
+                for one in self._plan.scenario.objectives
+                if one.form == "consistent" and one.within != Duration(0)
+            }
+            return self._added_before | {name: values for name, values in acknowledged.items() if name not in may_lose}
+        return self._added_before
 
     async def _run_slow_checks(self, until: int) -> tuple[str, ...]:
         """Watch the processes that faults hit, and wait for health checks. Describe the processes that do not stay up."""
