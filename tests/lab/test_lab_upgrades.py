@@ -22,6 +22,7 @@ from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.history.result_to_stored_values import deployed_executables
 from meshkit_chaos.input_files import load_environment_if_valid
+from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases
 from meshkit_chaos.run.owner_changes import OwnerChanges
 from meshkit_chaos.run.rollback_after_crash import RecoveryOptions, read_events, undo_run
 from meshkit_chaos.run_journal import events as ev
@@ -81,6 +82,75 @@ def test_the_gate_credits_the_new_build_only(place, tmp_path):
     for file, opens in (("server.py", True), ("other.py", False)):
         code, out, err = place.command("gate", "check", "--digest", f"web.yaml+{file}")
         assert (code == 0) == opens, out + err
+
+
+@nightly
+@pytest.mark.parametrize("match", ["commit", "digest"])
+def test_the_gate_requires_an_upgrade_from_a_release_that_was_tagged_later(place, tmp_path, match):
+    """Other new tags change nothing, and neither does a release that the run skipped."""
+    policy = {"version": 1, "match": match, "requirements": [{"id": "all", "scenarios": ["trial"]}]}
+    (tmp_path / "chaos-gate.yaml").write_text(json.dumps(policy))
+    for index, (version, tags) in enumerate([("0", ["v1.0"]), ("1", []), ("2", ["v1.5"]), ("2", [])]):
+        write_project(tmp_path, {"from": "last-release"}, ONE, own=version)
+        (tmp_path / "README.md").write_text(str(index))
+        commit(tmp_path, *tags)
+    head = git(tmp_path, "rev-parse", "HEAD").strip()
+
+    def run_scenario(out: str) -> None:
+        assert_passed(place.run("trial", f"--subject=commit={head}", out=out))
+        assert place.command("history", "import", out)[0] == 0
+
+    def check_gate() -> tuple[int, str, str]:
+        return place.command(
+            "gate", "check", f"--subject=commit={head}", *(["--digest=server.py"] if match == "digest" else [])
+        )
+
+    run_scenario("first")
+    for tag, revision in {"v2.0": "HEAD", "v1.0.0": "v1.0", "v1.1-rc1": "HEAD~2", "v0.9": "HEAD~2"}.items():
+        git(tmp_path, "tag", tag, revision)
+    assert check_gate()[0] == 0, check_gate()
+    git(tmp_path, "tag", "--message=Release", "v1.1", "HEAD~2")
+    code, out, err = check_gate()
+    assert (code != 0, "the last release is v1.1" in " ".join(out.split())) == (True, True), out + err
+    run_scenario("second")
+    assert check_gate()[0] == 0, check_gate()
+
+
+@pytest.mark.parametrize(
+    ("tags", "head", "release", "doubtful"),
+    [
+        ("2026.01.15 v2.0 x y", "y", "v2.0", ""),
+        ("v2.0 2026.01.15 x y", "y", "2026.01.15", "v2.0"),
+        ("v1.0 v1.1 v1.1.1 y", "y", "v1.1", "v1.1.1"),
+        ("v1.0 v1.1 v1.0.1 y", "y", "v1.1", ""),
+        ("v1.0 x v1.1 v2.0", "x", "v1.0", ""),
+    ],
+)
+def test_a_doubtful_choice_of_the_release_gets_a_warning(tmp_path, tags, head, release, doubtful):
+    """The third and the fourth commit are on different branches."""
+    for index, tag in enumerate(tags.split()):
+        if index == 3:
+            git(tmp_path, "checkout", "--quiet", "HEAD~")
+        (tmp_path / "README.md").write_text(tag)
+        commit(tmp_path, tag)
+    releases = list_releases(tmp_path, "last", head=head)
+    warnings = " ".join(describe_other_candidates(tmp_path, "last", releases, head=head))
+    assert (releases[0], bool(warnings), doubtful in warnings) == (release, bool(doubtful), True)
+
+
+@nightly
+@pytest.mark.parametrize("file", ["start.sh", "node.toml", "Makefile"])
+def test_a_replaced_file_of_the_release_gets_a_warning(place, tmp_path, file):
+    """The release predates the environment file, and may have been started with that file."""
+    write_server(tmp_path / "server.py", "1")
+    (tmp_path / file).write_text("format = 1")
+    git(tmp_path, "init", "--quiet")
+    git(tmp_path, "add", file)
+    commit(tmp_path, "v1.0")
+    git(tmp_path, "rm", file)
+    write_project(tmp_path, {"from": "last-release"}, ONE)
+    commit(tmp_path)
+    assert f"changes to {file!r} are not tested" in place.command("run", within=120)[2]
 
 
 @nightly
@@ -266,14 +336,14 @@ def test_a_failure_behind_a_wrapper_is_credited_to_the_program(place, tmp_path, 
     assert set(run.verdict().binaries.values()) == {digest(Path("/bin/false")) if verdict == "fail" else ""}
 
 
-def add_set_workload(folder: Path) -> None:
+def add_set_workload(folder: Path, **objective) -> None:
     scenarios = json.loads((folder / "chaos-scenarios.yaml").read_text())
     operations = {
         "add": {"http": {"url": URL + "${value}?${key}"}},
         "read": {"http": {"url": URL + "all?${key}"}, "value": {"pattern": r"(\d+)"}},
     }
     scenarios["workloads"] = {"values": {"model": "set", "operations": operations}}
-    scenarios["scenarios"][0]["objectives"].append({"consistent": "values"})
+    scenarios["scenarios"][0]["objectives"].append({"consistent": "values"} | objective)
     (folder / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
 
 
@@ -373,6 +443,17 @@ def test_the_restored_version_must_work_and_have_its_data(place, tmp_path, new, 
     assert (run.ended(within=90), problem in run.said()) == (3 if problem else 0, True), run.said() + run.printed()
     assert place.command("recover", "web", "--wait=1m")[0] == (3 if problem else 0)
     assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
+
+
+@nightly
+@pytest.mark.parametrize(("new", "lose", "code"), [("copies-data", "0s", 3), ("copies-data", "1m", 0), ("2", "0s", 0)])
+def test_a_rollback_step_that_loses_writes_leaves_the_system_dirty(place, tmp_path, new, lose, code):
+    """The old version has its own values, but not those that the new version accepted."""
+    write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "2s"}, BACK, own="1", other=new, members=["a"])
+    add_set_workload(tmp_path, lose=lose)
+    assert place.command("env", "up", "web.yaml")[0] == 0
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    assert run.ended(within=90) == code, run.said() + run.printed()
 
 
 @nightly

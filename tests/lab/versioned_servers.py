@@ -19,7 +19,9 @@ if data.exists() and data.read_text() == "one-way" != VERSION or VERSION == "bro
     sys.exit("fatal: this version cannot read the data")
 writer = data.read_text() if data.exists() else ""
 data.write_text(VERSION)
-values = pathlib.Path("new-values" if VERSION == "dies-later" else "values")
+values = pathlib.Path("new-values" if VERSION in ("dies-later", "copies-data") else "values")
+if VERSION == "copies-data":
+    values.write_text(pathlib.Path("values").read_text())
 values.write_text("") if writer == "moves-data" or VERSION == "drops-data" else values.touch()
 signal.alarm(3 if VERSION == "dies-later" else int(writer[10:]) if writer.startswith("old-lasts-") else 0)
 server = socket.create_server(("127.0.0.1", int(port)))

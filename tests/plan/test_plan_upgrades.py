@@ -6,12 +6,12 @@ import subprocess
 
 import pytest
 
-from meshkit_chaos.commit_builds.release_tags import sort_releases
 from meshkit_chaos.environments.version_overrides import images_at_version
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.plan.upgrade_steps import require_upgrade_permission, upgrade_nodes
+from meshkit_chaos.project.release_tags import sort_releases
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 PROCESS = "kind: process, members: [a, b, c], vars: {program: new}, command: ['${var.program}']"

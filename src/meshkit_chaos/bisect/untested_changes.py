@@ -6,10 +6,8 @@ has no effect on the runs, and neither command may then report that the commits 
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
 
 from meshkit_chaos.bisect.single_commit_runner import CommitRunner
 from meshkit_chaos.commit_builds.commit_range import Commit
@@ -17,11 +15,11 @@ from meshkit_chaos.commit_builds.dependency_lists import DEPENDENCY_HINT, find_r
 from meshkit_chaos.commit_builds.outside_inputs import (
     NOT_READ,
     InputFinder,
-    find_borrowed_output,
     list_changes,
     system_programs,
 )
 from meshkit_chaos.commit_builds.python_imports import IMPORT_HINT, find_imports_outside_builds
+from meshkit_chaos.commit_builds.replaced_files import find_replaced_files
 from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.errors import DocumentError
 from meshkit_chaos.gate.system_inputs import system_settings
@@ -30,10 +28,6 @@ from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.text_formatting import format_list
-
-_BUILD_OR_SETTINGS: Final = re.compile(
-    r"(?i)(.*/)?(.*(make|docker|container|just)file.*|(build|pack|setup)[^/]*|.*\.(sh|bash|mk|ya?ml|toml|conf|ini|env))"
-)
 
 
 def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) -> list[str]:
@@ -72,46 +66,13 @@ def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) ->
             f"Changes to {format_list(map(one_line, lists))} are not compared, because all runs use the packages on this "
             f"machine. To test them, {DEPENDENCY_HINT}."
         )
-    edited = {path for path in before.borrowed if runner.builds.repository.was_edited(path, old, new)}
-    edited |= changed.intersection(before.borrowed) if before.identity == after.identity else set()
-    edited |= find_borrowed_output(runner.builds, old)
-    if before.borrowed or first != old or not recipe.document:
-        edited |= _find_superseded_files(runner, old, new, has_same_builds=before.identity == after.identity)
-    edited |= _find_predecessors(runner, changed)
-    edited -= {*map(str, runner.documents), *files}
-    if names := format_list(one_line(path) for path in sorted(edited) if not NOT_READ.fullmatch(path)):
+    replaced = find_replaced_files(runner.builds, old, new, has_same_builds=before.identity == after.identity)
+    if names := format_list(map(one_line, sorted(replaced - {*map(str, runner.documents), *files}))):
         sentences.append(
             f"Changes to {names} are not compared, because {old.short} was built and started with newer files. To test them, "
             "start from a commit that has these files, or use `meshkit-chaos run` on each commit."
         )
     return sentences
-
-
-def _find_predecessors(runner: CommitRunner, changed: set[str]) -> set[str]:
-    """Return the changed files that may be earlier versions of a binary which only the checkout has."""
-    repository, recipe = runner.builds.repository, runner.builds.recipe
-    used = binaries_used_by(*system_programs(runner.environment))
-    newer = [Path(one.path) for one in recipe.fixed if one.name in used and repository.relative_path(Path(one.path))]
-    names = {file.name for path in newer for file in (path, *path.rglob("*"))}
-    outside = (path for path in map(Path, changed) if not any(path.is_relative_to(one.path) for one in recipe.varied))
-    return {str(path) for path in outside if newer and (path.name in names or not (repository.root / path).exists())}
-
-
-def _find_superseded_files(runner: CommitRunner, old: Commit, new: Commit, *, has_same_builds: bool) -> set[str]:
-    """Return the changed files that may have built or configured a commit which now uses those of a newer commit."""
-    repository, recipe = runner.builds.repository, runner.builds.recipe
-    added = {
-        Path(path).name for path in (*repository.differing_paths(old, new, only="A"), *runner.builds.known[old.id].borrowed)
-    }
-    sources = [binary.path for binary in recipe.varied if not binary.build]
-    sources += [str(one) for path in sources if (one := repository.path_before_move(Path(path), old, new)).parts]
-    replaced = repository.lost_paths(old, new, only="D")
-    kept = {path for path in replaced if any(map(Path(path).is_relative_to, sources))}
-    kept |= {path for path in replaced if any(repository.has_source(Path(one, path), new) for one in sources)}
-    found = {path for path in replaced if Path(path).name in added} - kept
-    # If the builds are equal, an edited script cannot have been used.
-    candidates = repository.lost_paths(old, new, only="DM") if has_same_builds else replaced
-    return found.union(filter(_BUILD_OR_SETTINGS.fullmatch, candidates))
 
 
 def describe_unreferenced_changes(runner: CommitRunner, old: Commit, new: Commit) -> list[str]:

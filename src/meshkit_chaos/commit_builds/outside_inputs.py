@@ -46,15 +46,6 @@ def list_changes(builds: BuildCache, old: Commit, new: Commit) -> tuple[set[str]
     return changed, first
 
 
-def find_borrowed_output(builds: BuildCache, commit: Commit) -> set[str]:
-    """Return the newer scripts that ended up in a commit's build, and that members may therefore run."""
-    recipe, built = builds.recipe, builds.with_binaries_of(builds.recipe.environment, commit).binaries
-    names = {file.name for binary in recipe.varied for file in Path(built[binary.name].path).rglob("*")}
-    tests = Path(recipe.folder) if Path(recipe.folder) != builds.repository.root else None
-    borrowed = (path for path in builds.known[commit.id].borrowed if Path(path).name in names)
-    return {path for path in borrowed if not (tests and (builds.repository.root / path).is_relative_to(tests))}
-
-
 def system_programs(environment: EnvironmentDescription) -> tuple[ProgramDescription, ...]:
     """Return all programs except long-running clients, which belong to the test."""
     return (*environment.members, *environment.dependencies, *(client for client in environment.clients if client.once))

@@ -15,6 +15,7 @@ from meshkit_chaos.faults import LeverCall, MemberState, Shape, Start
 from meshkit_chaos.plan import Capabilities, Placement, Plan
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.scenario.model import FaultStep
+from meshkit_chaos.scenario.upgrade_settings import VersionSettings
 from meshkit_chaos.slo import Check, CheckResult, Duration
 
 if TYPE_CHECKING:  # every run waits for its watchdog, which imports this
@@ -412,6 +413,6 @@ class ChangesVersions(Protocol):
     def member_versions(self) -> MemberVersions: ...
 
     @property
-    def old_release(self) -> str:
-        """The git tag that the old version came from, or an empty string."""
+    def old_version(self) -> VersionSettings:
+        """The settings of the old version, with the git tag that was chosen for it, if any."""
         ...

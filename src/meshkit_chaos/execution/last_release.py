@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
-import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
@@ -15,11 +14,9 @@ from msgspec import structs
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.commit_builds.build_cache import BuildCache, derive_recipe
 from meshkit_chaos.commit_builds.commit_range import Commit
-from meshkit_chaos.commit_builds.dependency_lists import DEPENDENCY_HINT, find_replaced_dependencies
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
-from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, InputFinder, list_changes
-from meshkit_chaos.commit_builds.python_imports import IMPORT_HINT, find_imports_outside_builds
-from meshkit_chaos.commit_builds.release_tags import list_releases
+from meshkit_chaos.commit_builds.outside_inputs import NOT_READ
+from meshkit_chaos.commit_builds.release_checks import require_complete_build
 from meshkit_chaos.commit_builds.untracked_files import find_untracked_inputs
 from meshkit_chaos.commit_builds.version_stamps import find_edited_files, is_stamp_file
 from meshkit_chaos.commit_builds.worktrees import open_worktrees
@@ -33,26 +30,36 @@ from meshkit_chaos.git import git_output
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.binary_requirement_verification import digest_of
 from meshkit_chaos.native_binaries.directory_content import hash_content, list_build
+from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases
 from meshkit_chaos.scenario.binary_references import binaries_used_by
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_list
 
-_DOCKERFILE: Final = re.compile(r"(?i)(docker|container)file[^/]*$")
-_COMPOSE_FILE: Final = re.compile(r"compose[^/]*\.ya?ml$")
 _MAX_RELEASES: Final = 10
 _CACHE_WAIT: Final = Duration(3600 * 10**9)
 
 
 def with_last_release(description: EnvironmentDescription) -> EnvironmentDescription:
     """Return the environment with the release before the checkout's build as its old version. Raises CannotRun."""
-    folder = Path(description.path).parent
     try:
-        repository = SourceRepository.discover(folder)
+        repository = SourceRepository.discover(Path(description.path).parent)
         head = repository.commit("HEAD")
     except UsageError as error:
         hint = "commit the project and tag a release, or name a build or an image in `upgrade.from`"
         raise CannotRun(f"the last release cannot be found: {error.message}", hint=hint) from error
+    pattern = settings_of(description, "old").release
+    releases = list_releases(repository.root, pattern, head=head.id)
+    for warning in describe_other_candidates(repository.root, pattern, releases, head=head.id):
+        logger.warning(f"warning: {warning}")
+    chosen = _choose_for_checkout(description, repository, head, newest=releases[0])
+    return _with_old_version(chosen, skipped_releases=tuple(releases[: releases.index(settings_of(chosen, "old").release)]))
+
+
+def _choose_for_checkout(
+    description: EnvironmentDescription, repository: SourceRepository, head: Commit, *, newest: str
+) -> EnvironmentDescription:
+    """Choose and build the first release that differs from the checkout. ``newest`` is the first candidate."""
     has_image = bool(settings_of(description, "old").image)
     tags = _earlier_releases(description, repository, head, edited=not has_image and bool(repository.uncommitted_paths()))
     if has_image:
@@ -64,10 +71,10 @@ def with_last_release(description: EnvironmentDescription) -> EnvironmentDescrip
     )
 
     def build() -> EnvironmentDescription:
-        recipe = derive_recipe(description, repository, folder=folder, commit=head)
+        recipe = derive_recipe(description, repository, folder=Path(description.path).parent, commit=head)
         with open_worktrees(cache, repository) as worktrees:
             builds = BuildCache(cache, recipe, worktrees=worktrees, clock=SystemClock(), report=logger.info)
-            if (newest := list_releases(repository, settings_of(description, "old").release, head=head)[0]) not in tags:
+            if newest not in tags:
                 _check_untracked_files(builds, newest)
                 logger.info(f"skipping the release {newest}, which is the version that you have checked out")
             new = at_version(description, "new")
@@ -93,7 +100,7 @@ def _earlier_releases(
     description: EnvironmentDescription, repository: SourceRepository, head: Commit, *, edited: bool
 ) -> list[str]:
     """Return the releases with other source than ``head``. A rebuild of the same source may have another digest by chance."""
-    tags = list_releases(repository, settings_of(description, "old").release, head=head)[:_MAX_RELEASES]
+    tags = list_releases(repository.root, settings_of(description, "old").release, head=head.id)[:_MAX_RELEASES]
     own, *trees = git_output(
         repository.root, "rev-parse", f"{head.id}^{{tree}}", *(f"refs/tags/{tag}^{{tree}}" for tag in tags)
     ).split()
@@ -120,8 +127,9 @@ def _with_first_different(
             _check_untracked_files(builds, tag)
             logger.info(f"skipping the release {tag}, which differs from your checkout only in version stamps or documents")
             continue
-        _require_complete_build(builds, tag, commit, edited)
-        if build.images == images and all(digests[name] == digest for name, digest in build.digests.items() if name in used):
+        is_same = build.images == images and all(digests[name] == one for name, one in build.digests.items() if name in used)
+        require_complete_build(builds, tag, commit, edited=edited, has_same_builds=is_same)
+        if is_same:
             logger.info(f"skipping the release {tag}, which has the same digest as the new version")
             continue
         logger.info(
@@ -154,101 +162,6 @@ def _check_untracked_files(builds: BuildCache, tag: str) -> None:
         )
     if found:
         logger.warning(f"warning: untracked files, such as {min(found)!r}, do not count as changes since {tag}")
-
-
-def _require_complete_build(builds: BuildCache, tag: str, release: Commit, edited: Collection[str]) -> None:
-    """Raise CannotRun if the members of a release would read newer files from the checkout, and so not be that release."""
-    recipe = builds.recipe
-    changed = list_changes(builds, release, recipe.commit)[0].union(edited)
-    newer_tests = _find_newer_test_files(builds, release, changed)
-    finder = InputFinder(builds, changed - newer_tests - {recipe.document}, [Path(recipe.document)], only_members=True)
-    if files := sorted(finder.find_inputs(release, has_same_builds=False)):
-        raise CannotRun(
-            f"the members of {tag} may read {format_list(map(repr, files))} from your checkout, which has changed since",
-            hint="copy the files into the image, or list them under `binaries` and use them only as ${binary.NAME}, also in "
-            "start scripts; builds must write into the repository",
-        )
-    if modules := sorted(find_imports_outside_builds(builds, release, changed)):
-        raise CannotRun(
-            f"the members of {tag} would import {format_list(modules)} from your checkout or an installed copy",
-            hint=IMPORT_HINT,
-        )
-    _require_own_dependencies(builds, tag, release, changed)
-    _require_own_image_recipe(builds, tag, release)
-    _warn_about_assumptions(builds, tag, release, changed)
-
-
-def _find_newer_test_files(builds: BuildCache, release: Commit, changed: Collection[str]) -> set[str]:
-    """Return the files in a folder such as ``chaos/`` that a release lacks. It can only run with the current ones."""
-    folder, repository = Path(builds.recipe.folder), builds.repository
-    if folder == repository.root or "chaos" not in folder.name:
-        return set()
-    inside = (path for path in changed if (repository.root / path).is_relative_to(folder))
-    return {path for path in inside if not repository.has_source(Path(path), release)}
-
-
-def _warn_about_assumptions(builds: BuildCache, tag: str, release: Commit, changed: set[str]) -> None:
-    """Name the changed files that both versions take from the checkout, and the paths that are only inferred."""
-    recipe, repository = builds.recipe, builds.repository
-    shared = InputFinder(builds, changed, []).find_inputs(release, has_same_builds=False)
-    shared |= {path for path in changed & {recipe.document} if repository.has_source(Path(path), release)}
-    shared |= _find_borrowed_sources(builds, release)
-    for path in (Path(one.path) for one in recipe.varied if not one.build):
-        origin = repository.path_before_move(path, release, recipe.commit)
-        if origin != path and not (recipe.document and repository.has_source(Path(recipe.document), release)):
-            logger.warning(f"warning: {tag} has no {str(path)!r}, so it runs {str(origin)!r}, which was later moved there")
-    if shared:
-        logger.warning(
-            f"warning: {tag} runs with the current {format_list(map(repr, sorted(shared)))}, whose changes are not tested"
-        )
-
-
-def _find_borrowed_sources(builds: BuildCache, release: Commit) -> set[str]:
-    """Return the paths of the members' binaries that a release lacks, and therefore takes from the checkout."""
-    recipe, repository = builds.recipe, builds.repository
-    used = binaries_used_by(*recipe.environment.members)
-    paths = [Path(one.path) for one in recipe.varied if one.name in used and not one.build]
-    untracked = (repository.relative_path(Path(one.path)) for one in recipe.fixed if one.name in used)
-    missing = (
-        one for one in paths if not repository.has_source(repository.path_before_move(one, release, recipe.commit), release)
-    )
-    return {str(path) for path in (*missing, *untracked) if path}
-
-
-def _require_own_dependencies(builds: BuildCache, tag: str, release: Commit, changed: Collection[str]) -> None:
-    """Raise CannotRun if a release needs other packages than the new version, and no build can supply them."""
-    recipe = builds.recipe
-    lists = find_replaced_dependencies(builds.repository.root, release, recipe.commit, changed)
-    is_source = (
-        all(binary.native == "any" and not binary.build for binary in recipe.varied) and not builds.known[release.id].images
-    )
-    old = settings_of(recipe.environment, "old")
-    if lists and is_source and not (old.vars or old.binaries):  # those may select another Python
-        raise CannotRun(
-            f"{tag} needs other packages ({format_list(map(repr, sorted(lists)))}), but would use the installed ones",
-            hint=f"{DEPENDENCY_HINT}, or select another interpreter with `vars` under `upgrade.from`",
-        )
-
-
-def _require_own_image_recipe(builds: BuildCache, tag: str, release: Commit) -> None:
-    """Raise CannotRun if newer files have built a release's image, in place of its own Dockerfile or build arguments."""
-    repository, recipe, build = builds.repository, builds.recipe, builds.known[release.id]
-    if not build.images:
-        return
-    used = (recipe.to_repository_path(one, repository) for one in (*recipe.sources.dockerfiles, *recipe.sources.inputs))
-    newer = [path for path in used if path and not repository.has_source(path, release)]
-    lost = repository.lost_paths(release, recipe.commit, only="D")
-    replaced = [path for path in lost if _DOCKERFILE.search(path) and any(_DOCKERFILE.search(str(one)) for one in newer)]
-    if any(one.suffix in {".yaml", ".yml"} for one in newer):
-        for path in filter(_COMPOSE_FILE.search, repository.lost_paths(release, recipe.commit, only="DM")):
-            is_read = any(recipe.to_repository_path(one, repository) == Path(path) for one in recipe.sources.inputs)
-            text = git_output(repository.root, "cat-file", "blob", f"{release.id}:{path}")
-            replaced += [path] if not is_read and re.search(r"\b(args|target):", text) else []
-    if replaced:
-        raise CannotRun(
-            f"the image of {tag} would be built with newer files instead of its own {format_list(map(repr, replaced))}",
-            hint=f"build or pull the image of {tag}, and name it in `upgrade.from.image`",
-        )
 
 
 def _no_other_release(tags: list[str]) -> CannotRun:

@@ -52,7 +52,7 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
             dropped = tuple(one for one in results if one.verdict in ("pass", "fail") and _settings_key(one) == key)
             if dropped and (source := run.source_of_settings(sources)):
                 detail = f", which differ from this build's {run.own.path} in: {format_list(run.changed)}"
-                evidence = _disown(evidence, name, dropped, used=f"the settings in {source}", detail=detail)
+                evidence = disown_results(evidence, name, dropped, used=f"the settings in {source}", detail=detail)
             else:
                 is_listed = run.own.path in policy.environments.paths
                 other_file = () if is_listed else _describe_other_file(evidence, sources, sample, run.own)
@@ -75,11 +75,13 @@ def _without_other_checkouts(evidence: Evidence, sources: ScenarioSources, *, ig
             changed = sources.changed_files(result.context.tree, result.context.checkout) or ()
             if any(Path(path).name not in ignored for path in changed):
                 used = f"binaries or files of commit {result.context.checkout[:12]}"
-                evidence = _disown(evidence, name, (result,), used=used)
+                evidence = disown_results(evidence, name, (result,), used=used)
     return evidence
 
 
-def _disown(evidence: Evidence, name: str, dropped: tuple[PastScenario, ...], *, used: str, detail: str = "") -> Evidence:
+def disown_results(
+    evidence: Evidence, name: str, dropped: tuple[PastScenario, ...], *, used: str, detail: str = ""
+) -> Evidence:
     """Treat results of the scenario ``name`` as those of another build. ``used`` describes what they deployed.
 
     A failure still blocks, but an override of it must not stand in for a run of the build itself.

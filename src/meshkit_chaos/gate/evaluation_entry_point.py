@@ -15,6 +15,7 @@ from meshkit_chaos.gate.evidence_collection import gather_evidence, tested_branc
 from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures, without_withdrawn_digest_matches
 from meshkit_chaos.gate.moved_scenario_files import with_moved_files
 from meshkit_chaos.gate.nightly_failure_limit_check import with_squashed_failures
+from meshkit_chaos.gate.outdated_upgrades import without_outdated_upgrades
 from meshkit_chaos.gate.override_data_model import Overrides, SignatureCheck
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_evaluation import decide
@@ -58,6 +59,7 @@ def evaluate_gate(
         evidence = with_ordered_baseline(evidence, policy, sources)
         evidence = with_environment_files(evidence, sources)
         evidence = check_run_settings(evidence, policy, sources, overrides_file=overrides.source)
+        evidence = without_outdated_upgrades(evidence, sources)
         evidence = without_withdrawn_digest_matches(evidence, policy, subject, sources)
         evidence = restrict_to_branch(evidence, reader, policy, subject, sources)
         evidence = merge_renamed_results(evidence, reader, policy, subject, sources)

@@ -194,6 +194,7 @@ def build_scenario_sources(
         environments=lambda _: in_git.project_environments(""),
         directory=in_git.paths.directory,
         later_commits=in_git.later_commits,
+        earlier_releases=in_git.earlier_releases,
         commit_dates=in_git.commit_dates,
         path_in_build=in_git.path_in_build,
         in_build=in_git.build_has_file,

@@ -13,8 +13,9 @@ from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader
 from meshkit_chaos.json_codec import decode
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.run_journal.append_only_file_io import parse_lines
-from meshkit_chaos.run_journal.events import RunStarted
+from meshkit_chaos.run_journal.events import RunStarted, VersionsIdentified
 
 _JOURNAL: Final = re.compile(r"runs/[^/]+/[^/]+/journal\.jsonl")
 
@@ -33,8 +34,13 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         return None
     log = evidence.get(INVOCATION_LOG, b"").partition(b"\n")[0]
     started = decode(log, InvocationStarted) if log else None
-    start_events = (_read_start_event(data) for path, data in evidence.items() if _JOURNAL.fullmatch(path))
-    plans = {one.plan.scenario.id: one.plan for one in start_events if one is not None}
+    plans, releases = {}, dict[str, tuple[str, ...]]()
+    for journal in (data for path, data in evidence.items() if _JOURNAL.fullmatch(path)):
+        if (start := _read_start_event(journal)) is not None:
+            scenario = start.plan.scenario
+            plans[scenario.id] = start.plan
+            if has_upgrade(scenario) and scenario.id not in releases and (tags := _read_releases(journal)):
+                releases[scenario.id] = tags
     return RecordedScenarios(
         file=started.file if started is not None else "",
         scenarios={name: plan.scenario for name, plan in plans.items()},
@@ -44,6 +50,7 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         scripts=started.scripts if started is not None else {},
         directory=started.directory if started is not None else "",
         named_files=started.named_files if started is not None else "",
+        releases=releases,
     )
 
 
@@ -52,3 +59,11 @@ def _read_start_event(journal: bytes) -> RunStarted | None:
     entries, _, _ = parse_lines(journal.partition(b"\n")[0] + b"\n")
     event = entries[0].event if entries else None
     return event if isinstance(event, RunStarted) else None
+
+
+def _read_releases(journal: bytes) -> tuple[str, ...]:
+    """Return the tag that a run upgraded from and the tags that it skipped, or nothing unless both were recorded."""
+    for event in (entry.event for entry in parse_lines(journal)[0]):
+        if isinstance(event, VersionsIdentified) and event.skipped_releases is not None:
+            return (event.release, *event.skipped_releases)
+    return ()

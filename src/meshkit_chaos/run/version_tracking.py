@@ -63,7 +63,10 @@ class VersionTracker:
             except EnvironmentProblem as error:
                 self._unidentified[name] = error
         new = tuple(self._new.values())
-        event = ev.VersionsIdentified(old=tuple(self._old.values()), new=new, release=self._source.old_release)
+        settings = self._source.old_version
+        event = ev.VersionsIdentified(
+            old=tuple(self._old.values()), new=new, release=settings.release, skipped_releases=settings.skipped_releases
+        )
         if event != self._recorded:
             self._recorded = event
             self._emit(event)

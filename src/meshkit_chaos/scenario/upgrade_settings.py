@@ -17,6 +17,7 @@ class VersionSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     ``binaries`` holds paths by binary name. ``release`` is ``LAST_RELEASE`` or a pattern of git tags. Before a deployment,
     it is replaced by the tag that was found, and that tag's builds are added to ``binaries`` or ``service_images``.
+    ``skipped_releases`` then has the later tags that are the same as the new version.
     """
 
     binaries: dict[str, str] = {}
@@ -24,6 +25,7 @@ class VersionSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
     image: str = ""
     release: str = ""
     service_images: dict[str, str] = {}
+    skipped_releases: tuple[str, ...] | None = None
 
 
 UNCHANGED: Final = VersionSettings()

@@ -160,7 +160,7 @@ class ComposeEnvironment:
         self._deployment = ProjectDeployment(state, folder, containers, project)
         self._prepared_versions, self._replacements = versions or {}, ReplacementContainers(containers, description)
         self.member_versions = self._replacements if self._settings.project else self._deployment.versions
-        self.old_release = settings_of(description, "old").release
+        self.old_version = settings_of(description, "old")
         self._hooks = LifecycleHooks(containers, project, folder)
         self._lifecycle = ContainerLifecycle(
             containers, self._hooks, folder, run_check=self.check, redactor=self.secrets.redactor

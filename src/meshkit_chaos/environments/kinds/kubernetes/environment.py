@@ -139,7 +139,7 @@ class KubernetesEnvironment:
             wait_until_ready=self._wait_until_ready,
         )
         self.member_versions = PodVersions(self.scope, description)
-        self.old_release = settings_of(description, "old").release
+        self.old_version = settings_of(description, "old")
         self._launcher = HelperLauncher(self.scope)
         self._levers = PodLevers(self.scope, self._launcher, {name: ports_of(spec) for name, spec in self._specs.items()})
         self._checker = PodChecker(state, self.scope, self._launcher, secrets=self.secrets, folder=folder)

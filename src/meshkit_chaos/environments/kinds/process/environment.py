@@ -129,7 +129,7 @@ class ProcessEnvironment:
         self._conditions = MemberConditions(Path(data), marker, description, self._processes.running, access=self)
         self._network: IsolatedNetwork | None = None
         self._installs_both_versions = False
-        self.member_versions, self.old_release = InstalledVersions(Path(data)), settings_of(description, "old").release
+        self.member_versions, self.old_version = InstalledVersions(Path(data)), settings_of(description, "old")
         self._checker = MemberChecker(description, Path(data), marker=marker, secrets=self.secrets, may_run=may_run)
 
     @classmethod
