@@ -86,7 +86,7 @@ def test_the_gate_credits_the_new_build_only(place, tmp_path):
 
 @nightly
 @pytest.mark.parametrize("match", ["commit", "digest"])
-def test_the_gate_requires_an_upgrade_from_a_release_that_was_tagged_later(place, tmp_path, match):
+def test_the_gate_requires_an_upgrade_from_the_release_that_is_now_the_last(place, tmp_path, match):
     """Other new tags change nothing, and neither does a release that the run skipped."""
     policy = {"version": 1, "match": match, "requirements": [{"id": "all", "scenarios": ["trial"]}]}
     (tmp_path / "chaos-gate.yaml").write_text(json.dumps(policy))
@@ -112,6 +112,16 @@ def test_the_gate_requires_an_upgrade_from_a_release_that_was_tagged_later(place
     git(tmp_path, "tag", "--message=Release", "v1.1", "HEAD~2")
     code, out, err = check_gate()
     assert (code != 0, "the last release is v1.1" in " ".join(out.split())) == (True, True), out + err
+    git(tmp_path, "tag", "--delete", "v1.1")
+    for change, is_open in [
+        ("--delete v1.0", True),  # v1.0.0 has the same source
+        ("--force v1.5 HEAD~2", False),
+        ("--delete v1.5", True),
+        ("--force v1.0.0 HEAD~2", False),
+        ("--delete v1.0.0", False),
+    ]:
+        git(tmp_path, "tag", *change.split())
+        assert (check_gate()[0] == 0) == is_open, change
     run_scenario("second")
     assert check_gate()[0] == 0, check_gate()
 

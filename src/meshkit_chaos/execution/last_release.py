@@ -30,7 +30,7 @@ from meshkit_chaos.git import git_output
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.binary_requirement_verification import digest_of
 from meshkit_chaos.native_binaries.directory_content import hash_content, list_build
-from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases
+from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases, read_trees
 from meshkit_chaos.scenario.binary_references import binaries_used_by
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Duration
@@ -53,7 +53,8 @@ def with_last_release(description: EnvironmentDescription) -> EnvironmentDescrip
     for warning in describe_other_candidates(repository.root, pattern, releases, head=head.id):
         logger.warning(f"warning: {warning}")
     chosen = _choose_for_checkout(description, repository, head, newest=releases[0])
-    return _with_old_version(chosen, skipped_releases=tuple(releases[: releases.index(settings_of(chosen, "old").release)]))
+    tried = releases[: releases.index(settings_of(chosen, "old").release) + 1]
+    return _with_old_version(chosen, release_trees=read_trees(repository.root, tried))
 
 
 def _choose_for_checkout(
@@ -101,9 +102,7 @@ def _earlier_releases(
 ) -> list[str]:
     """Return the releases with other source than ``head``. A rebuild of the same source may have another digest by chance."""
     tags = list_releases(repository.root, settings_of(description, "old").release, head=head.id)[:_MAX_RELEASES]
-    own, *trees = git_output(
-        repository.root, "rev-parse", f"{head.id}^{{tree}}", *(f"refs/tags/{tag}^{{tree}}" for tag in tags)
-    ).split()
+    own, trees = git_output(repository.root, "rev-parse", f"{head.id}^{{tree}}"), read_trees(repository.root, tags)
     if earlier := [tag for tag, tree in zip(tags, trees, strict=True) if edited or tree != own]:
         return earlier
     raise _no_other_release(tags)

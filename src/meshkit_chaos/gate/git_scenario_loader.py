@@ -7,7 +7,6 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
 from functools import cache, partial
-from itertools import dropwhile
 from pathlib import Path, PurePath
 from typing import Final
 
@@ -29,7 +28,7 @@ from meshkit_chaos.gate.trusted_scenario_commit import LimitSource, find_limit_s
 from meshkit_chaos.git import git_output, read_committed_file
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.scenario_renames import related_ids
-from meshkit_chaos.project.release_tags import releases_in_history
+from meshkit_chaos.project.release_tags import read_trees, releases_in_history
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 
@@ -114,10 +113,11 @@ class GitScenarios:
         fork = next((commit for commit in own if commit in trunk), self._commit)
         return git_output(Path(), "rev-list", "--ancestry-path", "--all", f"^{fork}", f"^{self._commit}").split()
 
-    def earlier_releases(self, pattern: str) -> list[str]:
-        """Return the release tags in the build's history that have other source than the build, highest version first."""
+    def earlier_releases(self, pattern: str) -> dict[str, str]:
+        """Return the tree of each release tag in the build's history, highest version first. The build itself is left out."""
         tags = releases_in_history(self._folder, pattern, head=self._commit) if self._commit else []
-        return list(dropwhile(lambda tag: not self.changed_files(self._commit, f"refs/tags/{tag}"), tags))
+        own = tree_hash(self._commit, self._folder)
+        return {tag: tree for tag, tree in zip(tags, read_trees(self._folder, tags), strict=False) if tree != own}
 
     def commit_dates(self) -> dict[str, int]:
         """Return the date of every commit in ns. Within one second, a commit is later than its parents."""

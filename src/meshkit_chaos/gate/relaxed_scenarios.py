@@ -83,7 +83,7 @@ class ScenarioSources:
     directory: str = ""
     """The gate's working directory, from the repository's root."""
     later_commits: Callable[[], list[str]] = list
-    earlier_releases: Callable[[str], list[str]] = lambda _pattern: []
+    earlier_releases: Callable[[str], dict[str, str]] = lambda _pattern: {}
     commit_dates: Callable[[], dict[str, int]] = dict
     path_in_build: Callable[[str, str], str] = lambda path, _commit: path
     in_build: Callable[[str], bool | None] = lambda _: True

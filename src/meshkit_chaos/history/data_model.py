@@ -289,8 +289,7 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
 
     ``file``: the scenario file as named on the command line. ``whole``: the invocation selected every scenario, so the file had
     no others. ``default_environment``: it ran without ``--env``, in the environment that the file named. For ``scripts``,
-    ``named_files`` and ``directory``, see ``InvocationStarted``. ``releases``: for an upgrade from a git tag, that tag and
-    then the later ones that the run skipped.
+    ``named_files`` and ``directory``, see ``InvocationStarted``. For ``release_trees``, see ``VersionsIdentified``.
     """
 
     file: str
@@ -301,7 +300,7 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     scripts: dict[str, str] = {}
     named_files: str = ""
     directory: str = ""
-    releases: dict[str, tuple[str, ...]] = {}
+    release_trees: dict[str, tuple[str, ...]] = {}
 
 
 class ResultQuery(Struct, frozen=True, kw_only=True):

@@ -34,13 +34,13 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         return None
     log = evidence.get(INVOCATION_LOG, b"").partition(b"\n")[0]
     started = decode(log, InvocationStarted) if log else None
-    plans, releases = {}, dict[str, tuple[str, ...]]()
+    plans, release_trees = {}, dict[str, tuple[str, ...]]()
     for journal in (data for path, data in evidence.items() if _JOURNAL.fullmatch(path)):
         if (start := _read_start_event(journal)) is not None:
             scenario = start.plan.scenario
             plans[scenario.id] = start.plan
-            if has_upgrade(scenario) and scenario.id not in releases and (tags := _read_releases(journal)):
-                releases[scenario.id] = tags
+            if has_upgrade(scenario) and scenario.id not in release_trees and (trees := _read_release_trees(journal)):
+                release_trees[scenario.id] = trees
     return RecordedScenarios(
         file=started.file if started is not None else "",
         scenarios={name: plan.scenario for name, plan in plans.items()},
@@ -50,7 +50,7 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         scripts=started.scripts if started is not None else {},
         directory=started.directory if started is not None else "",
         named_files=started.named_files if started is not None else "",
-        releases=releases,
+        release_trees=release_trees,
     )
 
 
@@ -61,9 +61,6 @@ def _read_start_event(journal: bytes) -> RunStarted | None:
     return event if isinstance(event, RunStarted) else None
 
 
-def _read_releases(journal: bytes) -> tuple[str, ...]:
-    """Return the tag that a run upgraded from and the tags that it skipped, or nothing unless both were recorded."""
-    for event in (entry.event for entry in parse_lines(journal)[0]):
-        if isinstance(event, VersionsIdentified) and event.skipped_releases is not None:
-            return (event.release, *event.skipped_releases)
-    return ()
+def _read_release_trees(journal: bytes) -> tuple[str, ...]:
+    events = (entry.event for entry in parse_lines(journal)[0])
+    return next((event.release_trees for event in events if isinstance(event, VersionsIdentified)), ())

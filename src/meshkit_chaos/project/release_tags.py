@@ -56,6 +56,11 @@ def describe_other_candidates(root: Path, pattern: str, releases: list[str], *, 
         )
 
 
+def read_trees(root: Path, tags: list[str]) -> tuple[str, ...]:
+    """Return the hash of each tag's files, which identifies a release even if its tag is later moved or renamed."""
+    return tuple(git_output(root, "rev-parse", *(f"refs/tags/{tag}^{{tree}}" for tag in tags)).split())
+
+
 def _list_tags(root: Path, *filters: str) -> list[str]:
     return git_output(root, "for-each-ref", "--format=%(refname:strip=2)", *filters, "refs/tags").split()
 

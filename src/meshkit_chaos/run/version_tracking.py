@@ -65,7 +65,7 @@ class VersionTracker:
         new = tuple(self._new.values())
         settings = self._source.old_version
         event = ev.VersionsIdentified(
-            old=tuple(self._old.values()), new=new, release=settings.release, skipped_releases=settings.skipped_releases
+            old=tuple(self._old.values()), new=new, release=settings.release, release_trees=settings.release_trees
         )
         if event != self._recorded:
             self._recorded = event

@@ -117,14 +117,14 @@ class DeployDone(Event, frozen=True, kw_only=True, tag="deploy.done"):
 
 class VersionsIdentified(Event, frozen=True, kw_only=True, tag="versions.identified"):
     """The members in the ``old`` and the ``new`` version of an upgrade. A digest is empty until it is known, so the last of
-    these entries counts. ``release`` is the git tag of the old version, if it came from one. ``skipped_releases`` has the
-    later tags that were the same as the new version, if they were recorded.
+    these entries counts. ``release`` is the git tag of the old version, if it came from one. ``release_trees`` has the git
+    trees of any later releases that were skipped, followed by the tree of that tag.
     """
 
     old: tuple[MemberUp, ...]
     new: tuple[MemberUp, ...]
     release: str = ""
-    skipped_releases: tuple[str, ...] | None = None
+    release_trees: tuple[str, ...] = ()
 
 
 class DeployFailed(Event, frozen=True, kw_only=True, tag="deploy.failed"):

@@ -17,7 +17,7 @@ class VersionSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     ``binaries`` holds paths by binary name. ``release`` is ``LAST_RELEASE`` or a pattern of git tags. Before a deployment,
     it is replaced by the tag that was found, and that tag's builds are added to ``binaries`` or ``service_images``.
-    ``skipped_releases`` then has the later tags that are the same as the new version.
+    ``release_trees`` then has the git trees of any skipped releases, followed by the tree of that tag.
     """
 
     binaries: dict[str, str] = {}
@@ -25,7 +25,7 @@ class VersionSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
     image: str = ""
     release: str = ""
     service_images: dict[str, str] = {}
-    skipped_releases: tuple[str, ...] | None = None
+    release_trees: tuple[str, ...] = ()
 
 
 UNCHANGED: Final = VersionSettings()
