@@ -16,6 +16,7 @@ from meshkit_chaos.execution.checkout_mismatch import find_other_checkout
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.input_files import load_environment_if_valid
+from meshkit_chaos.logs import logger
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("engine")]
 SERVE = "trap exit TERM; httpd -p 8080 -h ${PAGES:-/etc}; sleep 9999 & wait"
@@ -120,3 +121,26 @@ def test_a_fixed_image_beside_unchanged_binaries_is_a_new_build(tmp_path):
     project.result("run", "crash", "--subject=commit=HEAD", "--out=good")
     project.result("history", "import", "bad", "good")
     assert project.result("gate", "check", "--subject=commit=HEAD")["open"]
+
+
+@pytest.mark.parametrize(
+    ("file", "is_used"),
+    [
+        *(
+            (file, True)
+            for file in ("app/local.py", "app/new.py", "app/serve.sh", "app/keep.log", "conf/local.py", "Dockerfile")
+        ),
+        *((file, False) for file in ("local.py", "app/debug.log", "app/__pycache__/a.pyc")),
+    ],
+)
+def test_a_labelled_run_warns_about_uncommitted_files_in_its_containers(tmp_path, monkeypatch, file, is_used):
+    """Only .dockerignore keeps a file out of the image, and .gitignore does not."""
+    write_project(tmp_path / "files", TWO_MEMBER_MESH, "services: {node: {build: ., volumes: ['./conf:/conf:ro']}}")
+    files = {"app/serve.sh": SERVE, "Dockerfile": "FROM local/busybox\nCOPY --chown=1:1 ./app/ /app", "conf/a": "1"}
+    files |= {".gitignore": "local.py\n*.log\n__pycache__", ".dockerignore": "**/*.log\n!app/keep.log"}
+    monkeypatch.chdir(MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files).folder)
+    Path(file).parent.mkdir(exist_ok=True)
+    Path(file).write_text("# edited")
+    monkeypatch.setattr(logger, "warning", (warnings := []).append)
+    find_other_checkout(load_environment_if_valid(Path("mesh.yaml")), "HEAD", None)
+    assert [repr(file) in warning for warning in warnings] == [True] * is_used

@@ -14,6 +14,7 @@ from msgspec import structs
 from meshkit_chaos.commit_builds.borrowed_files import find_build_scripts
 from meshkit_chaos.commit_builds.build_cache import BuildCache
 from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.docker_contexts import list_copy_sources
 from meshkit_chaos.commit_builds.launcher_paths import find_reached_files
 from meshkit_chaos.git import git_output
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables, launch_texts
@@ -164,10 +165,7 @@ class InputFinder:
         listed = git_output(self._root, "ls-files", "-z", "--", "*[Dd]ockerfile*", "*Containerfile*").split("\0")
         found = set[str]()
         for dockerfile in set(filter(None, listed)).difference(self._inside(self._recipe.sources.dockerfiles)):
-            lines = re.findall(
-                r"(?im)^\s*(?:COPY|ADD)\s+(.*)\s\S", read_small_text(self._root / dockerfile).replace("\\\n", " ")
-            )
-            words, folder = re.findall(r"[\w./*-]+", " ".join(lines)), Path(dockerfile).parent
+            words, folder = list_copy_sources(read_small_text(self._root / dockerfile)), Path(dockerfile).parent
             paths = {
                 os.path.normpath(folder / word if (self._root / folder / word).exists() or "*" in word else word)
                 for word in words

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import os
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from meshkit_chaos.commit_builds.docker_contexts import is_excluded, list_copy_sources, matches_path
+from meshkit_chaos.commit_builds.outside_inputs import read_small_text
 from meshkit_chaos.commit_builds.untracked_files import list_untracked
-from meshkit_chaos.environments.kinds.driver import load_driver
+from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.native_builds import read_build_report
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
 from meshkit_chaos.gate.system_inputs import named_files_digest
-from meshkit_chaos.git import run_git
+from meshkit_chaos.git import git_output, run_git
 from meshkit_chaos.logs import logger
+from meshkit_chaos.native_binaries.directory_content import find_ignored_paths
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
+from meshkit_chaos.text_formatting import format_list
 
 
 def find_other_checkout(environment: EnvironmentDescription, commit: str, built: Path | None) -> str:
@@ -31,6 +36,11 @@ def find_other_checkout(environment: EnvironmentDescription, commit: str, built:
     paths = _source_paths(environment)
     if not source and (_has_changes(paths, tree) or any(map(list_untracked, filter(Path.is_dir, paths)))):
         logger.warning(f"warning: this run is labelled commit={commit}, but its `binaries` have uncommitted changes")
+    if not source and (files := sorted(set(_find_uncommitted_container_files(environment, tree)))):
+        logger.warning(
+            f"warning: this run is labelled commit={commit}, but its containers may get files that are edited, untracked or "
+            f"ignored by git: {format_list(repr(os.path.relpath(file)) for file in files)}; use a clean checkout"
+        )
     if not source or (source == head and run_git(Path(), "diff", "--quiet", tree, "--").returncode == 0):
         return ""  # in the second case, the commit's files were restored by hand
     logger.warning(
@@ -44,13 +54,38 @@ def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str)
     """Return whether the members run or read files that differ between the checkout and a tree."""
     if named_files_digest(environment, head) != named_files_digest(environment, tree):
         return True
-    paths = _source_paths(environment)
+    project = _find_project_sources(environment)
+    built = (*project.contexts, *project.dockerfiles) if project.built_members else ()
+    return _has_changes((*_source_paths(environment), *built, *project.member_mounts), tree)
+
+
+def _find_project_sources(environment: EnvironmentDescription) -> ProjectSources:
     if is_deployed(environment):
         with suppress(CannotRun):  # the deployment reports it
-            project = load_driver(environment).find_sources(environment)
-            paths += (*project.contexts, *project.dockerfiles) if project.built_members else ()
-            paths += project.member_mounts
-    return _has_changes(paths, tree)
+            return load_driver(environment).find_sources(environment)
+    return ProjectSources()
+
+
+def _find_uncommitted_container_files(environment: EnvironmentDescription, tree: str) -> Iterator[Path]:
+    """Yield the mounts and image sources that differ from a tree. Docker copies a file even if git ignores it."""
+    project = _find_project_sources(environment)
+    yield from (path for path in (*project.dockerfiles, *project.member_mounts) if _has_changes([path], tree))
+    for mount in filter(Path.is_dir, project.member_mounts):
+        if git_output(mount, "ls-files"):  # otherwise it holds data
+            yield from (mount / path for path in _list_uncommitted(mount, tree))
+    copied = {source for file in project.dockerfiles for source in list_copy_sources(read_small_text(file))} or {"."}
+    for context in set(project.contexts) if project.built_members else ():
+        ignore_rules = read_small_text(context / ".dockerignore")
+        for path in _list_uncommitted(context, tree):
+            if any(matches_path(source, path) for source in copied) and not is_excluded(path, ignore_rules):
+                yield context / path
+
+
+def _list_uncommitted(directory: Path, tree: str) -> list[Path]:
+    """Return the edited, untracked and ignored paths in a directory, relative to it."""
+    edited = git_output(directory, "diff", "--name-only", "--relative", "-z", tree, "--").split("\0")[:-1]
+    ignored = (path.relative_to(directory) for path in find_ignored_paths(directory))
+    return [*map(Path, edited), *list_untracked(directory), *ignored]
 
 
 def _source_paths(environment: EnvironmentDescription) -> list[Path]:
