@@ -435,8 +435,8 @@ def test_virtual_environment_of_the_checkout_runs_every_commit(project: MadeUpRe
     [
         (["compare", "v1.1", "HEAD"], "from v1.1, which may itself cause a difference"),
         (["compare", "HEAD~1", "HEAD"], "All builds upgrade from the release v1.1."),
-        (["bisect", "--good=v1.1", "--bad=HEAD"], "from v1.1, which may itself cause a difference"),
-        (["bisect", "--bad=v1.1", "--good=HEAD"], "All builds upgrade from the release v1.0."),
+        (["bisect", "--good=v1.1", "--bad=HEAD"], "Builds after the release v1.1 upgrade from it"),
+        (["bisect", "--bad=v1.1", "--good=HEAD"], "Builds after the release v1.0 upgrade from it"),
     ],
 )
 def test_result_names_the_releases_that_upgrades_start_from(project: MadeUpRepository, command: list[str], note: str) -> None:

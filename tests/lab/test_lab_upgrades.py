@@ -164,6 +164,25 @@ def test_a_replaced_file_of_the_release_gets_a_warning(place, tmp_path, file):
 
 
 @nightly
+@pytest.mark.parametrize(
+    ("versions", "good", "culprit"),
+    [
+        ("one-way one-way drops-data drops-data 2 3 broken broken", "v1.0", 6),
+        ("one-way 1 2 3 broken broken", "v2.0", 4),
+        ("one-way 1 2 3 3 broken", "v1.0", 5),
+        ("1 2 spoils-data spoils-data spoils-data 3", "v1.0", 2),
+    ],
+)
+def test_bisect_finds_the_cause_of_the_current_upgrade_failure(place, tmp_path, versions, good, culprit):
+    """The first and the fourth commit are releases. The upgrade between those two may have failed for another reason."""
+    for index, version in enumerate(versions.split()):
+        write_project(tmp_path, {"from": "last-release"}, ONE, own=version, members=["a"])
+        commit(tmp_path, f"commit-{index}", *{0: ["v1.0"], 3: ["v2.0"]}.get(index, []))
+    _, out, err = place.command("bisect", "trial", f"--good={good}", within=600)
+    assert f"introduced by {git(tmp_path, 'rev-parse', f'commit-{culprit}')[:10]}" in out, out + err
+
+
+@nightly
 def test_a_scenario_without_an_upgrade_runs_the_files_own_version(place, tmp_path):
     """It does not even look for the last release."""
     write_project(tmp_path, {"from": "last-release"}, {"fault": "restart", "target": {"names": ["a"]}})

@@ -23,6 +23,7 @@ from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset
+from meshkit_chaos.project.release_tags import read_trees
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count, format_list
@@ -88,14 +89,18 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
     old, new = history.commits[0], history.commits[-1]
     name = failure.failed.scenario if failure else search.name
     with open_commit_runner(options, repository, selection_filter([name or "*"]), documents_of=new) as opened:
-        runner = replace(opened, release_of=old if history.seeks_fix else None)  # releasing a faulty commit fixes no upgrade
+        runner = replace(opened, release_of=bad)
         scenario = _select_scenario(runner, name)
         settings = _build_search_settings(scenario, search, failure)
         runner.check_permitted([scenario])
         question = (new.id, scenario.id, runner.scenarios.digest, runner.environment.digest, sorted(options.variables.items()))
         direction = [bad.id] if history.seeks_fix else []
+        tag = runner.find_release([scenario], bad)
+        release = read_trees(repository.root, [tag]) if tag else ()  # runs from before a change of tags tested another upgrade
         log = TrialStore(
-            options.out / "trials", question=(*question, *direction, *runner.builds.untracked_inputs), commits=history.position
+            options.out / "trials",
+            question=(*question, *direction, *release, *runner.builds.untracked_inputs),
+            commits=history.position,
         )
         known = f"; resuming after {format_count(len(log.trials), 'run')}" if log.trials else ""
         ends = [f"{good.short} (good)", f"{bad.short} (bad)"]

@@ -35,7 +35,7 @@ from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.crashed_run_cleanup import find_runs_to_recover
 from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunObservers, compute_environment_class
-from meshkit_chaos.execution.last_release import with_release_before
+from meshkit_chaos.execution.last_release import with_release_before, with_release_of
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.input_files import (
     SCENARIOS,
@@ -132,22 +132,26 @@ class CommitRunner:
         ):
             yield f"{commit.short} lacks {format_list(names)}, so it was built with the newest version."
 
+    def find_release(self, scenarios: Sequence[Scenario], commit: Commit) -> str:
+        """Return the tag of a commit's last release, or an empty string if no scenario can upgrade from one."""
+        if any(map(has_upgrade, scenarios)) and settings_of(self.environment, "old").release:
+            with suppress(CannotRun):  # the runs report it
+                return settings_of(with_release_before(self.environment, commit=commit, builds=self.builds), "old").release
+        return ""
+
     def describe_releases(self, scenarios: Sequence[Scenario], old: Commit, new: Commit) -> Iterator[str]:
         """Yield a note on the releases from which two commits upgrade, if a scenario starts with the last release."""
-        if not any(map(has_upgrade, scenarios)) or not settings_of(self.environment, "old").release:
+        first, second = (one_line(self.find_release(scenarios, self.release_of or one)) for one in (old, new))
+        if not (first and second):
             return
-        with suppress(CannotRun):  # the runs report it
-            found = (
-                with_release_before(self.environment, commit=self.release_of or one, builds=self.builds) for one in (old, new)
-            )
-            first, second = (one_line(settings_of(one, "old").release) for one in found)
+        if self.release_of:
+            yield f"Builds after the release {first} upgrade from it, and any others upgrade from themselves."
+        elif first == second:
+            yield f"All builds upgrade from the release {first}."
+        else:
             yield (
-                f"All builds upgrade from the release {first}."
-                if first == second
-                else (
-                    f"{old.short} upgrades from the release {first}, and {new.short} from {second}, which may itself cause a "
-                    f"difference. To rule that out, set `upgrade.from` to `{{release: {first}}}`."
-                )
+                f"{old.short} upgrades from the release {first}, and {new.short} from {second}, which may itself cause a "
+                f"difference. To rule that out, set `upgrade.from` to `{{release: {first}}}`."
             )
 
     def run(self, scenario: Scenario, commit: Commit, *, aim: InjectionPoint, purpose: TrialPurpose) -> CommitTrial:
@@ -157,7 +161,7 @@ class CommitRunner:
         Raises CannotRun, EnvironmentDirty, and KeyboardInterrupt after a rollback.
         """
         clock, environment = SystemClock(), self.builds.with_binaries_of(self.environment, commit)
-        release = partial(with_release_before, commit=self.release_of or commit, builds=self.builds)
+        release = partial(with_release_of, failing=self.release_of or commit, commit=commit, builds=self.builds)
         name, start_ns = ulid(clock), clock.monotonic_ns()
         out = self.options.out / RECORDS / name
         note_results_directory(out)

@@ -33,6 +33,7 @@ from meshkit_chaos.native_binaries.directory_content import hash_content, list_b
 from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases, read_trees
 from meshkit_chaos.scenario.binary_references import binaries_used_by
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.upgrade_settings import UpgradeSettings
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_list
 
@@ -95,6 +96,24 @@ def with_release_before(description: EnvironmentDescription, *, commit: Commit, 
     if settings_of(description, "old").image:
         return _with_old_version(description, release=tags[0])
     return _with_first_different(description, tags, builds, own.digests, own.images)
+
+
+def with_release_of(
+    description: EnvironmentDescription, *, failing: Commit, commit: Commit, builds: BuildCache
+) -> EnvironmentDescription:
+    """Return the environment in which ``commit`` tests the upgrade that fails for ``failing``. Raises CannotRun.
+
+    A commit that does not follow that upgrade's release upgrades from itself. Its own last release would test another upgrade,
+    which may fail for another reason.
+    """
+    chosen = with_release_before(description, commit=failing, builds=builds)
+    old = settings_of(chosen, "old")
+    release = builds.repository.commit(f"refs/tags/{old.release}")
+    is_later = commit != release and not git_output(builds.repository.root, "rev-list", "-1", f"{commit.id}..{release.id}")
+    if is_later and (old.image or builds.get_or_build(commit).identity != builds.get_or_build(release).identity):
+        return chosen
+    new = settings_of(description, "new")
+    return structs.replace(description, upgrade=UpgradeSettings(old=structs.replace(new, is_same_build=True), new=new))
 
 
 def _earlier_releases(

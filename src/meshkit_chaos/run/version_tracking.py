@@ -81,7 +81,8 @@ class VersionTracker:
                 raise EnvironmentProblem(f"the old version of {call.member} is unknown, because it was down before the faults")
             for member in sorted(self._targets & self._unidentified.keys()):  # a failure could not be credited to its build
                 raise self._unidentified[member]
-            if all(map(self._is_unchanged, self._targets)):
+            is_intended = self._source is not None and self._source.old_version.is_same_build
+            if all(map(self._is_unchanged, self._targets)) and not is_intended:
                 digest = self._old[call.member].binary_digest[:12]
                 raise EnvironmentProblem(f"both versions have the same digest ({digest})", hint=_SAME_DIGEST_HINT)
             if states[call.member].binary_digest not in {
