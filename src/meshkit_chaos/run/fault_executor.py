@@ -270,6 +270,10 @@ class FaultExecutor:
         except FailedStart as error:
             self.failed_starts.note_error(error)
             raise
+        except asyncio.CancelledError as error:  # the revert's time can end before `ready.within` does
+            if isinstance(error.__cause__, FailedStart):
+                self.failed_starts.note_error(error.__cause__)
+            raise
         if isinstance(call, Start | Join):
             self.failed_starts.note_success(call.member)
 

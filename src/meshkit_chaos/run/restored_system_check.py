@@ -66,5 +66,7 @@ async def find_lost_values(
         found = await workloads.read_stored_values()
         missing = {name: values - found.get(name, set()) for name, values in missing.items()}
     return [
-        f"it lacks {format_count(len(values), 'value')} of the workload {name}" for name, values in missing.items() if values
+        f"it lacks at least {format_count(len(values), 'value')} of the workload {name}"
+        for name, values in missing.items()
+        if values
     ]

@@ -22,6 +22,7 @@ from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp, FailedStart
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
+_CRASH_LOOP_RESTARTS: Final = 3
 _POLL_INTERVAL_S: Final = 0.05
 _REQUEST_TIMEOUT: Final = Duration(10**9)
 _COMMAND_TIMEOUT: Final = Duration(5 * 10**9)
@@ -164,9 +165,11 @@ class ContainerLifecycle:
     async def wait_until_ready(self, name: str, check: Check | None, within: Duration, *, may_exit: bool = False) -> None:
         """Wait until the check passes or, without a check, until the container is healthy.
 
-        With ``may_exit``, a container that exits with code 0 also counts as ready.
+        With ``may_exit``, a container that exits with code 0 also counts as ready. If the wait is cancelled after repeated
+        exits, the cancellation has a FailedStart as its cause.
         """
         container, last = await self._containers.require(name), CheckResult(False, "it has not been checked yet")
+        restarts, crash_loop = container.restarts, None
         try:
             async with asyncio.timeout(within.seconds):
                 while (status := container.exit_status) is None:
@@ -174,11 +177,16 @@ class ContainerLifecycle:
                         return
                     await asyncio.sleep(_POLL_INTERVAL_S)
                     container = await self._containers.require(name)
+                    if crash_loop is None and container.restarts >= restarts + _CRASH_LOOP_RESTARTS:
+                        message = f"{name} kept exiting before it was ready"
+                        crash_loop = FailedStart(message, hint=await self.last_output(name), member=name)
         except TimeoutError:
+            if crash_loop is not None:
+                raise crash_loop from None
             message = f"{name} was not ready within {within}{'' if check else ' (`compose.within`)'}: {last.detail}"
         except asyncio.CancelledError as error:
             error.add_note(f"{name} was not ready: {last.detail}")
-            raise
+            raise error from crash_loop
         else:
             if may_exit and status == 0:
                 return
