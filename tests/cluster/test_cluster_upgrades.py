@@ -15,7 +15,8 @@ from meshkit_chaos.run_journal.events import WatchdogStarted
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
 SCRIPT = (
-    "V=$(cat /version); if [ $V = broken ] || { grep -q one-way /data/starts && [ $V != one-way ]; }; then "
+    "V=$(cat /version); if [ $V = once ] && grep -q once /data/starts; then echo fatal: migrated twice; exit 1; fi; "
+    "if [ $V = broken ] || { grep -q one-way /data/starts && [ $V != one-way ]; }; then "
     "echo fatal: unreadable data; exit 1; fi; echo $V >> /data/starts; echo > /tmp/index.html; "
     "trap exit TERM; httpd -p 8000 -h /tmp; touch /tmp/ready; sleep 8 & wait; "
     "case $V in turns-unready) rm /tmp/ready;; dies-later) echo fatal: late crash; exit 1;; esac; sleep 9999 & wait"
@@ -165,3 +166,16 @@ def test_a_blocked_rollback_keeps_the_old_version_selected(namespace, then):
     namespace.kubectl("delete", "pod", "echo-0")
     assert system.run("recover", "echo.yaml", "--wait=3m") == 0, system.output
     assert (starts(system).count("2"), workloads(namespace)) == (1, before)
+
+
+def test_a_crash_loop_fails_even_if_the_revert_ends_before_the_readiness_limit(namespace):
+    """The new version starts only once."""
+    target = {"target": {"names": ["echo-0"]}}
+    system = start_system(namespace).describe(
+        ONE | target,
+        {"fault": "kill", "hold": "2s"} | target,
+        upgrade={"to": {"image": image(namespace, "once")}},
+        scenario=QUICK["scenario"],
+    )
+    assert (system.run("run", "--allow-upgrade"), "migrated twice" in system.output) == (1, True), system.output
+    system.assert_nothing_left()

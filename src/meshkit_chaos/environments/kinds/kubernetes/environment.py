@@ -95,6 +95,7 @@ from meshkit_chaos.slo.workload import Workload
 
 _REQUEST_TIMEOUT: Final = Duration(2 * 10**9)
 _POLL_INTERVAL_S: Final = 0.1
+_LATE_LOG_TIMEOUT_S: Final = 1.0
 _DEFAULT_HOLD: Final = Duration(300 * 10**9)
 """The maximum duration of a fault whose action is run outside a run."""
 
@@ -379,6 +380,8 @@ class KubernetesEnvironment:
         """Turn the block's error into FailedStart if the member's program ran, as opposed to a pod that is pending."""
         try:
             yield
+        except asyncio.CancelledError as cancellation:
+            raise cancellation from await self._find_crash_loop(member)
         except EnvironmentProblem as error:
             pod = self.scope.pods.last.get(member)
             if pod is None:
@@ -390,6 +393,16 @@ class KubernetesEnvironment:
             if not output:  # the API server may be the cause
                 raise
             raise (ExitedAtStartUp if crashed else FailedStart)(error.message, hint=output, member=member) from error
+
+    async def _find_crash_loop(self, member: str) -> FailedStart | None:
+        """Return a failed start if a member has crashed since its restart and is down."""
+        pod, output = self.scope.pods.last.get(member), ""
+        if pod is None or pod.running or not self.scope.incidents.restart_failed(pod):
+            return None
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_LATE_LOG_TIMEOUT_S):
+                output = await self.read_crash_output(member)
+        return FailedStart(f"{member} exited before it was ready", hint=output, member=member) if output else None
 
     async def _wait_until_ready(self, member: str, within: Duration) -> None:
         """Wait until a member's pod is ready, and then until the environment's own readiness check passes."""
