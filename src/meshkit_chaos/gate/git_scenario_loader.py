@@ -115,9 +115,9 @@ class GitScenarios:
 
     def earlier_releases(self, pattern: str) -> dict[str, str]:
         """Return the tree of each release tag in the build's history, highest version first. The build itself is left out."""
-        tags = releases_in_history(self._folder, pattern, head=self._commit) if self._commit else []
-        own = tree_hash(self._commit, self._folder)
-        return {tag: tree for tag, tree in zip(tags, read_trees(self._folder, tags), strict=False) if tree != own}
+        tags = releases_in_history(Path(), pattern, head=self._commit) if self._commit else []
+        own = tree_hash(self._commit, Path())
+        return {tag: tree for tag, tree in zip(tags, read_trees(Path(), tags), strict=False) if tree != own}
 
     def commit_dates(self) -> dict[str, int]:
         """Return the date of every commit in ns. Within one second, a commit is later than its parents."""

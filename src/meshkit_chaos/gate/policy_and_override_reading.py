@@ -9,8 +9,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.git import git_output
 from meshkit_chaos.history.project_identity_and_namespaces import Project, area_of
 from meshkit_chaos.input_files import OVERRIDES, build_document_error, read_document
+from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import find_project_of_policy
 
 if TYPE_CHECKING:
@@ -183,6 +185,14 @@ def build_scenario_sources(
     findings = partial(load_findings, history, history.store)
     if policy is None or not (ref or commit):
         return ScenarioSources(as_run, findings=findings)
+    if commit and not git_output(Path(policy.folder), "cat-file", "-t", commit):  # the policy is outside the build's repository
+        if ref is None:
+            policy = policy.with_location(folder=".", own_branch=policy.own_branch)
+        else:
+            logger.warning(
+                "warning: the policy is in another repository, so the gate does not read this repository's scenario files; "
+                "name each required scenario in the policy"
+            )
     unfetched = None
     if ref and given_commit and not commit:
         tested = dict.fromkeys(invocation.subject.get("commit", "") for invocation in history.invocations())
