@@ -144,3 +144,23 @@ def test_a_labelled_run_warns_about_uncommitted_files_in_its_containers(tmp_path
     monkeypatch.setattr(logger, "warning", (warnings := []).append)
     find_other_checkout(load_environment_if_valid(Path("mesh.yaml")), "HEAD", None)
     assert [repr(file) in warning for warning in warnings] == [True] * is_used
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("settings", ["", "env_file: untracked.env"])
+@pytest.mark.parametrize("is_newer", [False, True])
+@pytest.mark.parametrize("main", ["include: [common.yaml]", "services: {node: {extends: {file: common.yaml, service: node}}}"])
+def test_a_release_gets_its_own_build_arguments_from_a_nested_file(tmp_path, monkeypatch, main, is_newer, settings):
+    """That also holds if the main Compose file is newer than the release."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    write_project(tmp_path / "files", TWO_MEMBER_MESH + "upgrade: {from: last-release}", main)
+    common = f"services: {{node: {{build: {{context: ., args: {{FORMAT: old}}}}, {settings}}}}}"
+    files = {"common.yaml": common, "Dockerfile": "FROM local/busybox\nARG FORMAT\nENV FORMAT=$FORMAT"}
+    if is_newer:
+        (tmp_path / "files/compose.yaml").unlink()
+    project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files)
+    project.git("tag", "v1.0")
+    project.commit("Change the format", {"common.yaml": common.replace("old", "new"), "compose.yaml": main})
+    (project.folder / "untracked.env").touch()
+    old = with_last_release(load_environment_if_valid(project.folder / "mesh.yaml")).upgrade.old
+    assert "FORMAT=old" in run_checked("docker", "inspect", "--format={{.Config.Env}}", old.service_images["node"])

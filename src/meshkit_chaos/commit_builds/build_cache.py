@@ -356,7 +356,7 @@ class BuildCache:
     def _build_images(self, root: Path) -> dict[str, str]:
         def relocate(text: str) -> str:
             path = self.recipe.to_repository_path(Path(text), self.repository) if text.startswith("/") else None
-            return text if path is None else str(root / path)
+            return text if path is None or Path(text).is_relative_to(root) else str(root / path)
 
         return (
             self._driver.build_images(self.recipe.environment, relocate) if self.recipe.builds_images(self.repository) else {}

@@ -67,12 +67,10 @@ async def build_relocated_images(
 ) -> dict[str, str]:
     """Build the project's images from relocated paths, and return a lasting image name for each service."""
     model = await project.read_files()
+    _relocate_builds(model, relocate)
     if own := await project.read_relocated_files(relocate):
+        _relocate_builds(own, relocate)
         _take_build_sections(model, own)
-    for build in (service["build"] for service in model["services"].values() if "build" in service):
-        build.update({key: relocate(build[key]) for key in ("context", "dockerfile") if key in build})
-        others = build.get("additional_contexts") or {}
-        others.update({name: relocate(path) for name, path in others.items()})
     # A base image must be built under the user's own name, which then gets its earlier image back.
     earlier = {name: await engine.get(f"/images/{name}/json") for name in base_images(model, model["name"])}
     try:
@@ -83,6 +81,13 @@ async def build_relocated_images(
                 await engine.request("DELETE", f"/images/{name}", allow=GONE_OR_BUSY)
             else:
                 await engine.request("POST", f"/images/{image['Id']}/tag", repo=name)
+
+
+def _relocate_builds(model: ComposeModel, relocate: Callable[[str], str]) -> None:
+    for build in (service["build"] for service in model["services"].values() if "build" in service):
+        build.update({key: relocate(build[key]) for key in ("context", "dockerfile") if key in build})
+        others = build.get("additional_contexts") or {}
+        others.update({name: relocate(path) for name, path in others.items()})
 
 
 def _take_build_sections(model: ComposeModel, own: ComposeModel) -> None:

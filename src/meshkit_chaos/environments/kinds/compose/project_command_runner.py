@@ -29,6 +29,7 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 
 IMAGE_TIMEOUT_S: Final = 1800
+_OTHER_FILES: Final = re.compile(rb"\b(extends|include)\W?:")
 _BUILD_PROJECT: Final = "meshkit-chaos"
 """Compose labels an image with its project's name, so a run's own name would give every run a new image."""
 _UP_HINT: Final = (
@@ -101,7 +102,8 @@ class ComposeProject:
         files = [self._folder / file for file in self._settings.files]
         env_files = [self._folder / file for file in self._settings.env_files]
         env_files = env_files or list(filter(Path.is_file, [self._directory / ".env"]))
-        if all(at_commit(file).read_bytes() == file.read_bytes() for file in (*files, *env_files)):
+        is_nested = any(_OTHER_FILES.search(at_commit(file).read_bytes()) for file in files)
+        if not is_nested and all(at_commit(file).read_bytes() == file.read_bytes() for file in (*files, *env_files)):
             return None
         options = (
             *(f"--file={at_commit(file)}" for file in files),
@@ -109,13 +111,17 @@ class ComposeProject:
             *(f"--profile={profile}" for profile in self._settings.profiles),
             f"--project-name={_BUILD_PROJECT}",
         )
+        for flags in ((), ("--no-env-resolution",)) if is_nested else ():  # an env file may be untracked
+            with contextlib.suppress(EnvironmentProblem):  # Compose looks for the other files in the project directory
+                directory = relocate(str(self._directory.absolute()))
+                return await self.read_config((*options, f"--project-directory={directory}"), *flags)
         try:
             return await self.read_config((*options, f"--project-directory={self._directory}"))  # it has the untracked files
         except EnvironmentProblem:
             return await self.read_config(options)
 
-    async def read_config(self, options: tuple[str, ...]) -> ComposeModel:
-        model: ComposeModel = json.loads(await self._run(options, ("config", "--format=json")))
+    async def read_config(self, options: tuple[str, ...], *flags: str) -> ComposeModel:
+        model: ComposeModel = json.loads(await self._run(options, ("config", "--format=json", *flags)))
         return model
 
     async def fetch_images(self, engine: DockerEngine, report: Callable[[str], None]) -> None:
