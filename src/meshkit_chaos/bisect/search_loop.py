@@ -174,6 +174,8 @@ class Bisection:
         words = ["meshkit-chaos", "compare", older[:10] or commits[before[0]].short, commits[after].short, self.scenario.id]
         words += ["--seed", str(state.aim.seed), "--moment", str(Duration(state.aim.moment))]
         words += ["--documents-of", commits[-1].short] if documents_changed else []
+        bad = commits[self.history.bad]
+        words += ["--release-of", bad.short] if self.runner.find_release([self.scenario], bad) else []
         failing = commits[before[0] if self.history.seeks_fix else after]
         failures = [trial.results[search.objective].failed for trial in search.decided if trial.commit == failing.id]
         if any(failures) and not all(failures):

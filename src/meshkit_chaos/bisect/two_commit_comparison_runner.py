@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table, select_affected_scenarios
@@ -42,6 +42,7 @@ class CompareOptions:
     seed: int
     moment: Duration | None
     spread: Duration
+    release_of: Commit | None = None
 
     def choose_injection(self, scenario: Scenario, number: int) -> InjectionPoint:
         """Return the seed and the injection offset that both builds use in the pair of runs with this number."""
@@ -67,7 +68,8 @@ def run_comparison(
     repository, out = options.repository(), options.out
     try:
         is_selected = selection_filter(selection, tags)
-        with open_commit_runner(options, repository, is_selected, documents_of=repository.commit(files_from)) as runner:
+        with open_commit_runner(options, repository, is_selected, documents_of=repository.commit(files_from)) as opened:
+            runner = replace(opened, release_of=comparison.release_of)
             _write_result(out, _unfinished_result(comparison, "the comparison did not finish"))
             chosen = select_scenarios(runner.scenarios.scenarios, patterns=selection, tags=tags)
             if not chosen:

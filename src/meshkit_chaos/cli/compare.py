@@ -71,6 +71,11 @@ _EXIT_CODES: Final = {"pass": 0, "fail": 1, "inconclusive": 2}
     metavar="COMMIT",
     help="Take the scenario and environment files for both builds from this commit.  [default: HEAD]",
 )
+@click.option(
+    "--release-of",
+    metavar="COMMIT",
+    help="Upgrade both builds from this commit's last release, as bisect does.  [default: each build's own last release]",
+)
 @OUT(default=Path("chaos-compare"))
 @VARS
 @ALLOW
@@ -90,6 +95,7 @@ def compare_command(
     spread: str | None,
     moment: str | None,
     documents_of: str | None,
+    release_of: str | None,
     out: Path,
     given: tuple[str, ...],
     allow: bool,
@@ -117,6 +123,7 @@ def compare_command(
         seed=choose_seed(seed, None),
         moment=None if moment is None else parse_nonnegative_duration(moment, option="--moment"),
         spread=parse_nonnegative_duration(spread, option="--spread"),
+        release_of=repository.commit(release_of) if release_of else None,
     )
     result = run_comparison(options, turns, files_from=documents_of or head, selection=selection, tags=tags, changed=changed)
     click.echo(format_json(to_plain_data(result)) if form == "json" else f"\n{format_comparison_text(result)}")

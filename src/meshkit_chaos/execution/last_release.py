@@ -112,6 +112,7 @@ def with_release_of(
     is_later = commit != release and not git_output(builds.repository.root, "rev-list", "-1", f"{commit.id}..{release.id}")
     if is_later and (old.image or builds.get_or_build(commit).identity != builds.get_or_build(release).identity):
         return chosen
+    logger.info(f"{commit.short} upgrades from itself instead, because it is not a later version than {old.release}")
     new = settings_of(description, "new")
     return structs.replace(description, upgrade=UpgradeSettings(old=structs.replace(new, is_same_build=True), new=new))
 
