@@ -7,9 +7,11 @@ import contextlib
 import hashlib
 import json
 import os
+import shlex
 import shutil
 import signal
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -86,7 +88,7 @@ def test_the_gate_credits_the_new_build_only(place, tmp_path):
 
 @nightly
 @pytest.mark.parametrize("match", ["commit", "digest"])
-def test_the_gate_requires_an_upgrade_from_the_release_that_is_now_the_last(place, tmp_path, match):
+def test_the_gate_requires_an_upgrade_from_the_release_that_is_now_the_last(place, tmp_path, tmp_path_factory, match):
     """Other new tags change nothing, and neither does a release that the run skipped."""
     policy = {"version": 1, "match": match, "requirements": [{"id": "all", "scenarios": ["trial"]}]}
     (tmp_path / "chaos-gate.yaml").write_text(json.dumps(policy))
@@ -100,9 +102,9 @@ def test_the_gate_requires_an_upgrade_from_the_release_that_is_now_the_last(plac
         assert_passed(place.run("trial", f"--subject=commit={head}", out=out))
         assert place.command("history", "import", out)[0] == 0
 
-    def check_gate() -> tuple[int, str, str]:
+    def check_gate(*options: str) -> tuple[int, str, str]:
         return place.command(
-            "gate", "check", f"--subject=commit={head}", *(["--digest=server.py"] if match == "digest" else [])
+            "gate", "check", *options, f"--subject=commit={head}", *(["--digest=server.py"] if match == "digest" else [])
         )
 
     run_scenario("first")
@@ -112,6 +114,8 @@ def test_the_gate_requires_an_upgrade_from_the_release_that_is_now_the_last(plac
     git(tmp_path, "tag", "--message=Release", "v1.1", "HEAD~2")
     code, out, err = check_gate()
     assert (code != 0, "the last release is v1.1" in " ".join(out.split())) == (True, True), out + err
+    outside = shutil.copy(tmp_path / "chaos-gate.yaml", tmp_path_factory.mktemp("policy"))
+    assert "the last release is v1.1" in " ".join(check_gate(f"--policy={outside}")[1].split())
     git(tmp_path, "tag", "--delete", "v1.1")
     for change, is_open in [
         ("--delete v1.0", True),  # v1.0.0 has the same source
@@ -124,6 +128,8 @@ def test_the_gate_requires_an_upgrade_from_the_release_that_is_now_the_last(plac
         assert (check_gate()[0] == 0) == is_open, change
     run_scenario("second")
     assert check_gate()[0] == 0, check_gate()
+    git(tmp_path, "tag", "--delete", *git(tmp_path, "tag").split())
+    assert "not checked for a newer release" in check_gate()[1]
 
 
 @pytest.mark.parametrize(
@@ -180,6 +186,9 @@ def test_bisect_finds_the_cause_of_the_current_upgrade_failure(place, tmp_path, 
         commit(tmp_path, f"commit-{index}", *{0: ["v1.0"], 3: ["v2.0"]}.get(index, []))
     _, out, err = place.command("bisect", "trial", f"--good={good}", within=600)
     assert f"introduced by {git(tmp_path, 'rev-parse', f'commit-{culprit}')[:10]}" in out, out + err
+    command = shlex.split(out.partition("To reproduce: meshkit-chaos")[2].splitlines()[0])
+    (difference,) = json.loads(place.command(*command, "--runs=1", "--format=json", within=120)[1])["differences"]
+    assert (difference["base_failures"], difference["head_failures"]) == (0, 1)
 
 
 @nightly
@@ -594,6 +603,21 @@ def test_a_later_step_does_not_hide_an_unready_member(place, tmp_path, new, then
 
 
 @nightly
+@pytest.mark.parametrize(("seconds", "verdict"), [(0.5, "fail"), (4, "inconclusive")])
+def test_only_a_long_stall_of_the_runner_excuses_an_unready_member(place, tmp_path, seconds, verdict):
+    """The stall happens while the run waits for the member."""
+    ready = {"http": {"url": URL + "ready"}, "within": "20s"}
+    write_project(tmp_path, {"from": OTHER}, ONE, {"wait": "3s"}, BACK, own="turns-unready", ready=ready)
+    run = place.run("trial")
+    wait_for(lambda: "waiting up to" in run.said(), within=60, what=run.said)
+    runner = run.hang()
+    time.sleep(seconds)
+    os.kill(runner, signal.SIGCONT)
+    run.ended(within=90)
+    assert (bool(run.events(ev.RunnerStalled)), run.verdict().verdict) == (True, verdict), run.said()
+
+
+@nightly
 @pytest.mark.parametrize("second", [{"fault": "kill", "hold": "1s"}, {"fault": "restart"}, {"fault": "stop", "hold": "1s"}])
 def test_a_second_fault_does_not_hide_an_unready_member(place, tmp_path, second):
     """The first fault may be the cause, so the result is inconclusive."""
@@ -606,13 +630,15 @@ def test_a_second_fault_does_not_hide_an_unready_member(place, tmp_path, second)
 
 
 @nightly
-def test_a_member_that_is_unready_under_another_fault_is_only_noted(place, tmp_path):
+def test_a_member_that_is_unready_under_another_fault_gives_no_verdict(place, tmp_path):
     """The other fault may be the cause."""
     freeze = {"fault": "pause", "target": {"names": ["b"]}}
     write_project(tmp_path, {"from": OTHER}, freeze, ONE, {"wait": "3s"}, BACK, own="turns-unready", members=[*"abcde"])
     run = place.run("trial")
     run.ended(within=90)
     assert not run.events(ev.StartFailed)
+    assert any(one.rules_out_pass for one in run.events(ev.ProblemNoted))
+    assert run.verdict().verdict != "pass"
     assert "a was no longer ready" in run.said()
 
 

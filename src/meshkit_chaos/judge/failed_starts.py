@@ -16,6 +16,8 @@ from meshkit_chaos.run_journal.gateway_outage_finder import find_gateway_outages
 from meshkit_chaos.text_formatting import format_list
 
 FAILED_START_PREFIX: Final = "start-failed-"
+_HARMLESS_STALL_SHARE: Final = 0.1
+"""Shorter stalls cannot explain why a member that had been ready failed every check of a whole wait."""
 
 
 def judge_failed_starts(record: Record) -> Iterator[Finding]:
@@ -59,6 +61,7 @@ def _find_other_cause(record: Record, event: ev.StartFailed, *, since: int, unti
     retried = any(one.node == event.node and one.calls for _, one in record.of(ev.RevertIntended))
     if retried and not event.unready_since and any(done.node == event.node for _, done in record.of(ev.RevertDone)):
         return "it became ready later, during the rollback"
-    if any(stall.since <= until and entry.t >= since for entry, stall in record.of(ev.RunnerStalled)):
+    stalls = [entry.t - one.since for entry, one in record.of(ev.RunnerStalled) if one.since <= until and entry.t >= since]
+    if stalls and (not event.unready_since or sum(stalls) > (until - since) * _HARMLESS_STALL_SHARE):
         return "the runner was stalled"
     return next((one.reason for one in find_gateway_outages(record) if one.start <= until and one.end >= since), "")

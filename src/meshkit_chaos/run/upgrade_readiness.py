@@ -53,9 +53,14 @@ class UpgradeReadiness:
             # a wait would prolong the active faults, and they may be the cause
             members = [name for name in self._plan.capabilities.members if not self._is_disrupted(name)]
             within = _QUICK_CHECK_TIMEOUT if self._active.proofs else _CHECK_TIMEOUT
-            for member, reason in _failures(await self._find_pending(members, within)).items():
+            failures = _failures(await self._find_pending(members, within))
+            faulted = {name for proof in self._active.proofs.values() for name in proof.members}
+            is_rollback = is_upgrade and target_version(node.step.parameters) == "old"
+            # If other members cope with the fault, the rollback may be hiding a broken version.
+            suspects = set(node.step.target.names) - faulted if is_rollback and len(failures) < len(members) else ()
+            for member, reason in failures.items():
                 message = f"{member} was no longer ready, which another active fault may explain: {reason}"
-                self._emit(ev.ProblemNoted(where="upgrade", message=message))
+                self._emit(ev.ProblemNoted(where="upgrade", message=message, rules_out_pass=member in suspects))
         if not is_upgrade:
             self._other_faults.add(node.step.fault)
         elif (failed := sorted({*self._unready, *crashed})) and is_persistent and target_version(node.step.parameters) == "new":
