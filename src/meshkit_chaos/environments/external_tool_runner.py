@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.process_groups import killed_with_this_process
 
 _MAX_ERROR_LINES: Final = 4
 _MAX_ERROR_LENGTH: Final = 600
@@ -44,7 +45,8 @@ async def capture_output(
         ) from None
     try:
         async with asyncio.timeout(within_s):
-            stdout, stderr = await process.communicate(stdin or None)
+            with killed_with_this_process(process.pid):  # an image build could otherwise go on for minutes
+                stdout, stderr = await process.communicate(stdin or None)
     except TimeoutError:
         hint = timeout_hint or "run it by hand to see what it is waiting for, such as a login"
         raise EnvironmentProblem(f"{what} did not finish within {within_s:g} s", hint=hint) from None
