@@ -12,6 +12,7 @@ from msgspec import structs
 from meshkit_chaos.consistency.jepsen_format import read_errors, read_history
 from meshkit_chaos.consistency.model_registry import MODELS, HistoryResult, check_history
 from meshkit_chaos.consistency.operations import NEVER, Anomaly, Operation, format_value, hashable
+from meshkit_chaos.judge.upgrade_writes import describe_untested_version
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, VerdictName, WitnessOperation
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
@@ -21,7 +22,6 @@ from meshkit_chaos.text_formatting import format_count, format_duration, format_
 
 _SHORTEST_FAULT_NS: Final = 10**9
 """How long a fault counts as active at least. One that is over at once, such as a restart, still has an effect afterwards."""
-_REFUSED_AFTER_UPGRADE: Final = 10
 _LAST_CLAIMS: Final = 10
 _UNANSWERED_CLAIMS: Final = 3
 _NO_CONTENTION: Final = "no client asked a granting member for a lock that another client held"
@@ -177,11 +177,7 @@ def _find_missed_faults(record: Record, workload: Workload, operations: Sequence
         return f"no {model.noun} was acknowledged before the first fault"
     if not any((one.start_ns or 0) <= ended and (one.end_ns is None or one.end_ns >= began) for one in operations):
         return "no operation was sent during the faults; lower the workload's `every`, or hold the faults longer"
-    upgraded = max((one.reverted for one in windows if one.fault == "upgrade" and one.reverted), default=NEVER)
-    later = [one.outcome for one in operations if one.f in model.evidence and (one.start_ns or 0) > upgraded]
-    if len(later) >= _REFUSED_AFTER_UPGRADE and "ok" not in later:
-        return f"no {model.noun} was acknowledged after the upgrade; if the system needs more time, add a `wait` step"
-    return ""
+    return describe_untested_version(record, [one for one in operations if one.f in model.evidence], noun=model.noun)
 
 
 def _find_silent_members(record: Record, operations: Sequence[Operation]) -> str:

@@ -1,0 +1,48 @@
+"""Detects a version that refused every write of a workload. It lost no write, but the workload has not tested it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from meshkit_chaos.consistency.operations import NEVER, Operation
+from meshkit_chaos.faults.member_action_types import SelectVersion
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
+
+_MIN_REFUSED: Final = 10
+_ADVICE: Final = "if the system needs more time, add a `wait` step"
+
+
+def describe_untested_version(record: Record, writes: Sequence[Operation], *, noun: str) -> str:
+    """Return a doubt if the system or one member acknowledged no write from an upgrade until its rollback or the end."""
+    windows = fault_windows(record)
+    upgrades = [one for one in windows if one.fault == "upgrade"]
+    others = [one for one in windows if one.fault != "upgrade"]
+    calls = ((event.node, call) for _, event in record.of(ev.FaultIntended) for call in event.calls)
+    rollbacks = {node for node, call in calls if isinstance(call, SelectVersion) and call.version == "old"}
+    began = min(one.intended for one in windows)
+    writable = {one.member for one in writes if one.outcome == "ok" and (one.end_ns or 0) < began}
+    for index, window in enumerate(upgrades):
+        later, is_new = upgrades[index + 1 :], window.node not in rollbacks
+        is_final = not later or (is_new and later[0].node in rollbacks)
+        if is_final and _were_all_refused(writes, window, later, excused=others if later else ()):
+            return f"no {noun} was acknowledged after the upgrade; {_ADVICE}"
+        (member,) = window.members
+        if is_new and writable > {member}:  # a sole primary may have handed over its role
+            own = [one for one in writes if one.member == member]
+            if _were_all_refused(own, window, [one for one in later if member in one.members], excused=others):
+                return f"{member} acknowledged no {noun} with the new version; {_ADVICE}"
+    return ""
+
+
+def _were_all_refused(
+    writes: Sequence[Operation], upgrade: FaultWindow, later: Sequence[FaultWindow], *, excused: Sequence[FaultWindow]
+) -> bool:
+    """Return whether no write succeeded until the first ``later`` step, although enough were sent outside other faults."""
+    since, until = upgrade.reverted or NEVER, later[0].intended if later else NEVER
+    sent = [one for one in writes if since < (one.start_ns or 0) < until]
+    counted = sum(
+        not any(fault.intended <= (one.start_ns or 0) <= (fault.reverted or NEVER) for fault in excused) for one in sent
+    )
+    return counted >= _MIN_REFUSED and all(one.outcome != "ok" for one in sent)
