@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from meshkit_chaos.commit_builds.build_cache import BuildCache
@@ -13,15 +13,17 @@ from meshkit_chaos.commit_builds.python_imports import IMPORT_HINT, find_imports
 from meshkit_chaos.commit_builds.replaced_files import find_replaced_files, find_replaced_image_recipes
 from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.logs import logger
 from meshkit_chaos.scenario.binary_references import binaries_used_by
 from meshkit_chaos.text_formatting import format_list
 
 
-def require_complete_build(
+def check_release_build(
     builds: BuildCache, tag: str, release: Commit, *, edited: Collection[str], has_same_builds: bool
-) -> None:
-    """Raise CannotRun if the members of a release would read newer files from the checkout, and so not be that release."""
+) -> list[str]:
+    """Return warnings about the changes that an upgrade from a release does not test.
+
+    Raises CannotRun if its members would read newer files from the checkout, and so not be that release.
+    """
     recipe = builds.recipe
     changed = list_changes(builds, release, recipe.commit)[0].union(edited)
     newer_tests = _find_newer_test_files(builds, release, changed)
@@ -43,10 +45,11 @@ def require_complete_build(
             f"the image of {tag} would be built with newer files instead of its own {format_list(map(repr, recipes))}",
             hint=f"build or pull the image of {tag}, and name it in `upgrade.from.image`",
         )
-    _warn_about_assumptions(builds, tag, release, changed)
+    warnings = list(_describe_assumptions(builds, tag, release, changed))
     replaced = find_replaced_files(builds, release, recipe.commit, has_same_builds=has_same_builds)
     if names := format_list(repr(path) for path in sorted(replaced - newer_tests - {recipe.document})):
-        logger.warning(f"warning: {tag} is built and started with newer files, so changes to {names} are not tested")
+        warnings.append(f"{tag} is built and started with newer files, so changes to {names} are not tested")
+    return warnings
 
 
 def _find_newer_test_files(builds: BuildCache, release: Commit, changed: Collection[str]) -> set[str]:
@@ -58,7 +61,7 @@ def _find_newer_test_files(builds: BuildCache, release: Commit, changed: Collect
     return {path for path in inside if not repository.has_source(Path(path), release)}
 
 
-def _warn_about_assumptions(builds: BuildCache, tag: str, release: Commit, changed: set[str]) -> None:
+def _describe_assumptions(builds: BuildCache, tag: str, release: Commit, changed: set[str]) -> Iterator[str]:
     """Name the changed files that both versions take from the checkout, and the paths that are only inferred."""
     recipe, repository = builds.recipe, builds.repository
     shared = InputFinder(builds, changed, []).find_inputs(release, has_same_builds=False)
@@ -67,11 +70,9 @@ def _warn_about_assumptions(builds: BuildCache, tag: str, release: Commit, chang
     for path in (Path(one.path) for one in recipe.varied if not one.build):
         origin = repository.path_before_move(path, release, recipe.commit)
         if origin != path and not (recipe.document and repository.has_source(Path(recipe.document), release)):
-            logger.warning(f"warning: {tag} has no {str(path)!r}, so it runs {str(origin)!r}, which was later moved there")
+            yield f"{tag} has no {str(path)!r}, so it runs {str(origin)!r}, which was later moved there"
     if shared:
-        logger.warning(
-            f"warning: {tag} runs with the current {format_list(map(repr, sorted(shared)))}, whose changes are not tested"
-        )
+        yield f"{tag} runs with the current {format_list(map(repr, sorted(shared)))}, whose changes are not tested"
 
 
 def _find_borrowed_sources(builds: BuildCache, release: Commit) -> set[str]:

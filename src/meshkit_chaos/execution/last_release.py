@@ -16,7 +16,7 @@ from meshkit_chaos.commit_builds.build_cache import BuildCache, derive_recipe
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.commit_builds.outside_inputs import NOT_READ
-from meshkit_chaos.commit_builds.release_checks import require_complete_build
+from meshkit_chaos.commit_builds.release_checks import check_release_build
 from meshkit_chaos.commit_builds.untracked_files import find_untracked_inputs
 from meshkit_chaos.commit_builds.version_stamps import find_edited_files, is_stamp_file
 from meshkit_chaos.commit_builds.worktrees import open_worktrees
@@ -51,11 +51,13 @@ def with_last_release(description: EnvironmentDescription) -> EnvironmentDescrip
         raise CannotRun(f"the last release cannot be found: {error.message}", hint=hint) from error
     pattern = settings_of(description, "old").release
     releases = list_releases(repository.root, pattern, head=head.id)
-    for warning in describe_other_candidates(repository.root, pattern, releases, head=head.id):
+    warnings = tuple(describe_other_candidates(repository.root, pattern, releases, head=head.id))
+    for warning in warnings:
         logger.warning(f"warning: {warning}")
     chosen = _choose_for_checkout(description, repository, head, newest=releases[0])
-    tried = releases[: releases.index(settings_of(chosen, "old").release) + 1]
-    return _with_old_version(chosen, release_trees=read_trees(repository.root, tried))
+    old = settings_of(chosen, "old")
+    tried = releases[: releases.index(old.release) + 1]
+    return _with_old_version(chosen, release_trees=read_trees(repository.root, tried), warnings=warnings + old.warnings)
 
 
 def _choose_for_checkout(
@@ -139,6 +141,7 @@ def _with_first_different(
 ) -> EnvironmentDescription:
     """Choose the first release in which the members have other binaries or images than the new version."""
     used, edited = binaries_used_by(*description.members), builds.repository.uncommitted_paths() if is_checkout else []
+    warnings = []
     for tag in tags:
         commit = builds.repository.commit(f"refs/tags/{tag}")
         build = builds.require_build(commit)
@@ -147,7 +150,9 @@ def _with_first_different(
             logger.info(f"skipping the release {tag}, which differs from your checkout only in version stamps or documents")
             continue
         is_same = build.images == images and all(digests[name] == one for name, one in build.digests.items() if name in used)
-        require_complete_build(builds, tag, commit, edited=edited, has_same_builds=is_same)
+        for warning in check_release_build(builds, tag, commit, edited=edited, has_same_builds=is_same):
+            logger.warning(f"warning: {warning}")
+            warnings.append(warning)
         if is_same:
             logger.info(f"skipping the release {tag}, which has the same digest as the new version")
             continue
@@ -157,7 +162,9 @@ def _with_first_different(
         )
         cached = builds.with_binaries_of(description, commit).binaries
         binaries = {name: cached[name].path for name in build.digests} | settings_of(description, "old").binaries
-        return _with_old_version(description, release=tag, binaries=binaries, service_images=build.images)
+        return _with_old_version(
+            description, release=tag, binaries=binaries, service_images=build.images, warnings=tuple(warnings)
+        )
     raise _no_other_release(tags)
 
 

@@ -67,6 +67,8 @@ class VersionTracker:
         event = ev.VersionsIdentified(
             old=tuple(self._old.values()), new=new, release=settings.release, release_trees=settings.release_trees
         )
+        for warning in settings.warnings if self._recorded is None else ():
+            self._emit(ev.ProblemNoted(where="upgrade", message=warning))
         if event != self._recorded:
             self._recorded = event
             self._emit(event)

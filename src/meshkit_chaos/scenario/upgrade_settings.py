@@ -18,7 +18,8 @@ class VersionSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ``binaries`` holds paths by binary name. ``release`` is ``LAST_RELEASE`` or a pattern of git tags. Before a deployment,
     it is replaced by the tag that was found, and that tag's builds are added to ``binaries`` or ``service_images``.
     ``release_trees`` then has the git trees of any skipped releases, followed by the tree of that tag.
-    ``is_same_build`` is set by ``bisect`` if a build upgrades from itself on purpose.
+    ``is_same_build`` is set by ``bisect`` if a build upgrades from itself on purpose. ``warnings`` describe what an upgrade
+    from the tag does not test.
     """
 
     binaries: dict[str, str] = {}
@@ -27,6 +28,7 @@ class VersionSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
     release: str = ""
     service_images: dict[str, str] = {}
     release_trees: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
     is_same_build: bool = False
 
 
