@@ -166,7 +166,8 @@ def test_a_replaced_file_of_the_release_gets_a_warning(place, tmp_path, file):
     git(tmp_path, "rm", file)
     write_project(tmp_path, {"from": "last-release"}, ONE)
     commit(tmp_path)
-    assert f"changes to {file!r} are not tested" in place.command("run", within=120)[2]
+    assert_passed(run := place.run("trial"))
+    assert sum(f"changes to {file!r} are not tested" in one.sentence for one in run.verdict().findings) == 1
 
 
 @nightly
@@ -380,18 +381,22 @@ def add_set_workload(folder: Path, **objective) -> None:
         "add": {"http": {"url": URL + "${value}?${key}"}},
         "read": {"http": {"url": URL + "all?${key}"}, "value": {"pattern": r"(\d+)"}},
     }
-    scenarios["workloads"] = {"values": {"model": "set", "operations": operations}}
+    scenarios["workloads"] = {"values": {"model": "set", "members": "random", "operations": operations}}
     scenarios["scenarios"][0]["objectives"].append({"consistent": "values"} | objective)
     (folder / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
 
 
 @nightly
-def test_a_new_version_that_refuses_every_write_cannot_pass(place, tmp_path):
-    """It loses none, but the workload has not tested it."""
-    write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "5s"}, own="1", other="read-only", members=["a"])
+@pytest.mark.parametrize(("members", "then"), [("a", []), ("a", [BACK]), ("ab", []), ("ab", [BACK])])
+def test_a_new_version_that_refuses_every_write_cannot_pass(place, tmp_path, members, then):
+    """It loses none, but the workload has not tested it. Neither a rollback nor another member hides that."""
+    write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "8s"}, *then, own="1", other="read-only", members=[*members])
     add_set_workload(tmp_path)
+    for file in ("server.py", "other.py"):  # the members share their values
+        source = (tmp_path / file).read_text().replace('else "values")', 'else starts + ".values")')
+        (tmp_path / file).write_text(source.replace('values.write_text(f"{values.read_text()} ', 'values.open("a").write(f" '))
     run = place.run("trial")
-    assert (run.ended(within=90), "acknowledged after the upgrade" in str(run.verdict().findings)) == (2, True), run.said()
+    assert (run.ended(within=90), "add a `wait` step" in str(run.verdict().findings)) == (2, True), run.said()
 
 
 @nightly
@@ -495,10 +500,10 @@ def test_a_rollback_step_that_loses_writes_leaves_the_system_dirty(place, tmp_pa
 
 
 @nightly
-@pytest.mark.parametrize(("seconds", "step"), [(4, ALL), (8, ALL), (12, ONE)])
-def test_a_restored_version_that_exits_later_is_not_clean(place, seconds, step):
+@pytest.mark.parametrize(("seconds", "steps"), [(4, [ALL]), (8, [ALL]), (12, [ONE]), (14, [ONE, BACK]), (14, [ALL, BACK])])
+def test_a_restored_version_that_exits_later_is_not_clean(place, seconds, steps):
     """The member gets the new version again."""
-    start_persistent(place, step, new=f"old-lasts-{seconds}")
+    start_persistent(place, *steps, new=f"old-lasts-{seconds}")
     run = place.run("trial", "--env=web", "--allow-upgrade")
     assert (run.ended(within=120), "exited soon after its start" in run.said()) == (3, True), run.said()
     assert len(place.members()) == 2
@@ -512,6 +517,19 @@ def test_a_failed_rollback_step_leaves_every_member_running(place, new, code):
     run = place.run("trial", "--env=web", "--allow-upgrade")
     assert (run.ended(within=150), len(place.members())) == (code, 2), run.said()
     assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
+
+
+@nightly
+def test_an_interrupted_check_of_the_restored_version_is_repeated(place, tmp_path):
+    """The runner is killed after the old version has started, and before it exits."""
+    start_persistent(place, ONE, new="old-lasts-14")
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    wait_for(lambda: len(starts(tmp_path, "a")) == 3, within=90, what=run.said)
+    time.sleep(1)  # the restart ends, and the check begins
+    os.kill(run.hang(), signal.SIGKILL)
+    run.ended(within=120)
+    assert place.command("recover", "web", "--wait=2m", within=240)[0] == 3
+    assert len(place.members()) == 2
 
 
 @nightly
@@ -611,7 +629,7 @@ def test_only_a_long_stall_of_the_runner_excuses_an_unready_member(place, tmp_pa
     run = place.run("trial")
     wait_for(lambda: "waiting up to" in run.said(), within=60, what=run.said)
     runner = run.hang()
-    time.sleep(seconds)
+    time.sleep(seconds)  # the length of the stall
     os.kill(runner, signal.SIGCONT)
     run.ended(within=90)
     assert (bool(run.events(ev.RunnerStalled)), run.verdict().verdict) == (True, verdict), run.said()

@@ -139,12 +139,13 @@ class MemberRestorer:
             await self._revert(window.node, window.members, window.undo)
 
     def _find_rolled_back(self) -> set[str]:
-        """Return the members that the scenario returned to the old version, unless the whole system was restored since."""
+        """Return the members that may have returned to the old version, unless the whole system was restored since."""
         verified = self._record.last(ev.EnvironmentVerified)
         if verified and not any(one.startswith(_NEEDS_OWNER) for one in verified[1].differences):
             return set()
         calls = (call for _, event in self._record.of(ev.FaultIntended) for call in event.calls)
-        return {call.member for call in calls if isinstance(call, SelectVersion) and call.version == "old"}
+        moved = {name for one in self._windows if one.fault == "upgrade" and one.injected for name in one.members}
+        return moved | {call.member for call in calls if isinstance(call, SelectVersion) and call.version == "old"}
 
     async def is_left_to_owner(self) -> bool:
         """Return whether an action was skipped because of a change after the run, and no other fault is active."""

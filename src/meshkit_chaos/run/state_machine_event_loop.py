@@ -485,9 +485,7 @@ class Engine:
             return acknowledged  # a crashed member cannot list its values
         if self._executor.versions.rolled_back:  # the scenario's own rollback may have lost them
             may_lose = {
-                one.indicator
-                for one in self._plan.scenario.objectives
-                if one.form == "consistent" and one.within != Duration(0)
+                one.indicator for one in self._plan.scenario.objectives if one.on_workload and one.within != Duration(0)
             }
             return self._added_before | {name: values for name, values in acknowledged.items() if name not in may_lose}
         return self._added_before

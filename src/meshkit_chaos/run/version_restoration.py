@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from meshkit_chaos.environments.protocol import ChangesVersions, Environment, ReadsOutput
@@ -35,7 +35,7 @@ async def restore_first_version(
 
     The old version may reject data that the new one wrote. The first member that fails therefore gets the new version again,
     and the others are left running. The ``interrupted`` members may have been stopped, but not started with the new version.
-    The scenario itself has returned the ``rolled_back`` members to the old version, with which they may be failing.
+    A step or an interrupted attempt may have returned the ``rolled_back`` members to the old version, so they are watched too.
     """
     if not isinstance(environment, ChangesVersions):
         return ()
@@ -43,28 +43,44 @@ async def restore_first_version(
         upgraded = await environment.member_versions.find_upgraded_members()
         unready = await _find_unready(environment, description, {*upgraded, *interrupted, *rolled_back})
         order = (*sorted(unready), *(name for name in upgraded if name not in unready))  # otherwise two members would be down
-        identities: dict[str, str] = {}
-        for member in order:
-            watch = RESTORED_SYSTEM_WATCH if member == order[-1] else RESTORED_MEMBER_WATCH
-            logger.info(f"restoring the first version of {member}, and checking that it stays up for {watch}")
-            try:
-                identities[member] = await _move(environment, description, member, "old")
-            except BlockedStart as error:  # the old version stays selected, so the member gets it as soon as it can start
-                return (f"{NOT_RESTORED}: {error.with_hint}",)
-            except EnvironmentProblem as error:
-                failures = await _find_exits(environment, identities, Duration(0)) | {member: error.with_hint}
-            else:
-                failures = await _find_exits(environment, identities, watch)
-            if failures:
-                waiting = sorted(unready.difference(upgraded, identities, failures))  # these have failed with it already
-                await _upgrade_failing_members(
-                    environment, description, [*failures, *waiting], identities, {*upgraded, *rolled_back}
-                )
-                return (f"{NOT_RESTORED} ({_ADVICE}): {'; '.join(failures.values())}",)
+        states = await environment.observe() if rolled_back else {}
+        identities = {name: states[name].identity for name in rolled_back if name not in order}
+        if failures := await _restore_and_watch(environment, description, order, identities):
+            waiting = sorted(unready.difference(upgraded, identities, failures))  # these have failed with it already
+            await _upgrade_failing_members(
+                environment, description, [*failures, *waiting], identities, {*upgraded, *rolled_back}
+            )
+            return (f"{NOT_RESTORED} ({_ADVICE}): {'; '.join(failures.values())}",)
         await environment.member_versions.finish()
+    except BlockedStart as error:  # the old version stays selected, so the member gets it as soon as it can start
+        return (f"{NOT_RESTORED}: {error.with_hint}",)
     except EnvironmentProblem as error:
         return (f"the members' versions could not be checked: {error.with_hint}",) if description.upgrade else ()
     return ()
+
+
+async def _restore_and_watch(
+    environment: Environment, description: EnvironmentDescription, order: Sequence[str], identities: dict[str, str]
+) -> dict[str, str]:
+    """Restore members until one fails, and describe the failures. Raises BlockedStart.
+
+    ``identities`` has the processes that must stay up, and gets those of the restored members.
+    """
+    if identities and not order:
+        logger.info(f"checking that the first version stays up for {RESTORED_SYSTEM_WATCH}")
+        return await _find_exits(environment, identities, RESTORED_SYSTEM_WATCH)
+    for member in order:
+        watch = RESTORED_SYSTEM_WATCH if member == order[-1] else RESTORED_MEMBER_WATCH
+        logger.info(f"restoring the first version of {member}, and checking that it stays up for {watch}")
+        try:
+            identities[member] = await _move(environment, description, member, "old")
+        except BlockedStart:
+            raise
+        except EnvironmentProblem as error:
+            return await _find_exits(environment, identities, Duration(0)) | {member: error.with_hint}
+        if failures := await _find_exits(environment, identities, watch):
+            return failures
+    return {}
 
 
 async def _upgrade_failing_members(
