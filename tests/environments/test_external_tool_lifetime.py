@@ -1,21 +1,33 @@
-"""An external tool, such as an image build, ends with the command that started it."""
+"""An external tool, such as an image build, ends with the command that started it, unless it must finish."""
 
 import os
+import signal
 import subprocess
 import sys
 
+import pytest
+
 CALLER = """
-import asyncio, os, sys
+import asyncio, os, signal, sys
 from meshkit_chaos.environments.external_tool_runner import capture_output
-script = 'read line; (echo started; exec sleep 900) > "$0" & wait'
-asyncio.run(capture_output(["sh", "-c", script, sys.argv[1]], what="the build", env=os.environ, stdin=b"go"))
+signal.signal(signal.SIGINT, signal.default_int_handler)
+script, pipe, must_finish = sys.argv[1:]
+argv = ["sh", "-c", f'read line; ({script}) > "$0" & wait', pipe]
+asyncio.run(capture_output(argv, what="the tool", env=os.environ, stdin=b"go", must_finish=must_finish == "True"))
 """
 
 
-def test_a_tool_and_its_children_end_if_the_caller_is_killed(tmp_path):
+@pytest.mark.parametrize("interruption", [signal.SIGKILL, signal.SIGINT], ids=lambda one: one.name)
+@pytest.mark.parametrize(
+    ("must_finish", "script", "expected"),
+    [(False, "exec sleep 900", ""), (True, "sleep 1; echo cleaned up", "cleaned up\n")],
+    ids=["build", "cleanup"],
+)
+def test_only_a_tool_that_must_finish_outlives_an_interruption(tmp_path, interruption, must_finish, script, expected):
     """The tool's child holds a pipe open for as long as it lives."""
     os.mkfifo(pipe := tmp_path / "pipe")
-    with subprocess.Popen([sys.executable, "-c", CALLER, pipe]) as caller, pipe.open() as output:
+    argv = [sys.executable, "-c", CALLER, f"echo started; {script}", pipe, str(must_finish)]
+    with subprocess.Popen(argv, stderr=subprocess.DEVNULL) as caller, pipe.open() as output:
         assert output.readline() == "started\n"
-        caller.kill()
-        assert output.read() == ""
+        caller.send_signal(interruption)
+        assert output.read() == expected

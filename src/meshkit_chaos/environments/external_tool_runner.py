@@ -16,6 +16,7 @@ from meshkit_chaos.process_groups import killed_with_this_process
 
 _MAX_ERROR_LINES: Final = 4
 _MAX_ERROR_LENGTH: Final = 600
+_CLEANUP_S: Final = 10
 _WARNING: Final = re.compile(rb"^(?:time=\S+ level=warning |WARN\[).*", re.MULTILINE)
 _UNSET_VARIABLE: Final = re.compile(rb'The \\?"(\w+)\\?" variable is not set')
 
@@ -29,8 +30,12 @@ async def capture_output(
     within_s: float = 60,
     install_hint: str = "",
     timeout_hint: str = "",
+    must_finish: bool = False,
 ) -> bytes:
     """Run a tool and return its stdout. ``install_hint`` is shown if the tool is missing.
+
+    The tool is killed if its caller is cancelled or killed, because an image build could otherwise go on for minutes. Set
+    ``must_finish`` for a short command that cleans up after itself, and would leave something behind if it were interrupted.
 
     On failure, raises EnvironmentProblem with the end of stderr. The error never includes stdout, which may contain
     credentials.
@@ -45,12 +50,15 @@ async def capture_output(
         ) from None
     try:
         async with asyncio.timeout(within_s):
-            with killed_with_this_process(process.pid):  # an image build could otherwise go on for minutes
+            with contextlib.nullcontext() if must_finish else killed_with_this_process(process.pid):
                 stdout, stderr = await process.communicate(stdin or None)
     except TimeoutError:
         hint = timeout_hint or "run it by hand to see what it is waiting for, such as a login"
         raise EnvironmentProblem(f"{what} did not finish within {within_s:g} s", hint=hint) from None
     finally:
+        if process.returncode is None and must_finish:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(process.wait(), _CLEANUP_S)
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)  # with its children: Compose is a child of `docker`

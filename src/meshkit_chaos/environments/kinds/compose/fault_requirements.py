@@ -115,6 +115,7 @@ async def find_missing_kernel_features(engine: DockerEngine, image: str) -> dict
     """
     script = "; ".join(f"said=$({line} 2>&1) || echo {feature} $said" for feature, line in _FEATURE_TESTS.items())
     argv = ("docker", "run", "--rm", *_CONFINEMENT_OPTIONS, "--user=0", "--entrypoint=sh", "--", image, "-fc", script)
-    output = await capture_output(argv, what=f"the helper container ({image})", env=build_docker_env(engine.variables))
+    env = build_docker_env(engine.variables)
+    output = await capture_output(argv, what=f"the helper container ({image})", env=env, must_finish=True)
     failed = (line.partition(" ") for line in output.decode(errors="replace").splitlines())
     return {feature: f"the helper container ({image}) reported: {message[:200]}" for feature, _, message in failed}
