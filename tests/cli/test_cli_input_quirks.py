@@ -117,6 +117,7 @@ def test_the_cause_before_a_usage_text_is_quoted(golden):
     tail = output_tail(b"noise\n" * 500 + b"permission denied\n\nusage: x [-h]\n")
     assert tail == golden
     assert tail.count("noise") == 8
+    assert output_tail(b"x" * 5000).endswith("x…")
 
 
 @pytest.mark.parametrize("start", [None, "", "version: 1\n", "version: 1\nscenarios: []\n", "version: 1\nscenarios: # none\n"])

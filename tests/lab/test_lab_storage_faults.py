@@ -153,6 +153,7 @@ def test_a_damaged_file_is_reported(sandbox, path, damage, verdict, finding, tex
     found, findings = run(sandbox, "--seed", "1")
     assert found == verdict
     assert text in findings[finding]["sentence"]
+    assert "Ready to accept connections" not in findings[finding]["sentence"]  # the previous process printed that
 
 
 @NIGHTLY

@@ -26,4 +26,5 @@ def output_tail(output: bytes) -> str:
         lines = [cause, "…", lines[-1]]
     elif cause and cause == lines[-1]:  # a short summary would otherwise end before the cause
         lines = [cause]
-    return f"last output: {' / '.join(line[:_LINE_LENGTH] for line in lines[-_LINES:])}" if lines else "it printed nothing"
+    quoted = (line if len(line) <= _LINE_LENGTH else f"{line[: _LINE_LENGTH - 1]}…" for line in lines[-_LINES:])
+    return f"last output: {' / '.join(quoted)}" if lines else "it printed nothing"

@@ -34,6 +34,7 @@ from meshkit_chaos.environments.kinds.process.member_impairments.apply_and_rever
 from meshkit_chaos.environments.kinds.process.member_launcher import (
     build_member_state,
     build_member_up,
+    log_size,
     log_tail,
     marker_variables,
     spawn,
@@ -126,6 +127,8 @@ class ProcessEnvironment:
         self._long_running: dict[str, MemberSpec] = {}
         self._processes = MemberProcesses(marker=marker, data=data, secrets=self.secrets)
         self._launches = self._processes.launches
+        self._log_offsets: dict[str, int] = {}
+        """Where the output of each member's latest process begins. Earlier output does not explain its failure."""
         self._conditions = MemberConditions(Path(data), marker, description, self._processes.running, access=self)
         self._network: IsolatedNetwork | None = None
         self._installs_both_versions = False
@@ -445,7 +448,10 @@ class ProcessEnvironment:
         return {name: observe_member(name) for name in (*self._long_running, *(() if self._network is None else (SWITCH,)))}
 
     async def last_output(self, member: str) -> str:
-        return log_tail(self._specs[member], self.secrets.redactor)
+        return self._log_tail(member)
+
+    def _log_tail(self, member: str) -> str:
+        return log_tail(self._specs[member], self.secrets.redactor, offset=self._log_offsets.get(member, 0))
 
     async def list_processes(self, member: str) -> list[ListedProcess]:
         return await LocalProcessTable(lambda: self._processes.running().get(member, ())).running()
@@ -525,6 +531,7 @@ class ProcessEnvironment:
             self._specs[spec.name] = self._long_running[spec.name] = spec
         await require_unchanged_binaries(spec, self._state_of(spec.name).binaries, executed=spec.binary)
         spec = self._conditions.prepare_spec(spec)
+        self._log_offsets[spec.name] = log_size(spec)
         async with self._checker.location_of(spec.name).launch_prefix() as prefix:
             child = spawn(
                 spec, marker=self.marker, secrets=self.secrets, binaries=self._state_of(spec.name).binaries, prefix=prefix
@@ -559,7 +566,7 @@ class ProcessEnvironment:
                 ready,
                 check_member=partial(self.check, detailed=False),
                 has_exited=has_exited,
-                redactor=self.secrets.redactor,
+                last_output=partial(self._log_tail, spec.name),
                 spent=spent,
             )
         elif not spec.once:

@@ -122,9 +122,18 @@ def build_member_up(
     )
 
 
-def log_tail(spec: MemberSpec, redactor: Redactor) -> str:
-    """Return the end of a member's log for an error message, with secrets redacted."""
+def log_size(spec: MemberSpec) -> int:
+    """Return the length of a member's log in bytes, or 0 if it has none yet."""
     try:
-        return output_tail(redactor.data(Path(spec.log).read_bytes()))
+        return Path(spec.log).stat().st_size
+    except OSError:
+        return 0
+
+
+def log_tail(spec: MemberSpec, redactor: Redactor, *, offset: int = 0) -> str:
+    """Return the end of a member's log after ``offset`` for an error message, with secrets redacted."""
+    try:
+        output = Path(spec.log).read_bytes()
     except OSError:
         return ""
+    return output_tail(redactor.data(output[offset:] if offset <= len(output) else output))  # the log may have been truncated

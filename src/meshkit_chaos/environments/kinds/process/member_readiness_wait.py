@@ -30,7 +30,7 @@ async def wait_until_ready(
     *,
     check_member: RunCheck,
     has_exited: Callable[[], bool],
-    redactor: Redactor,
+    last_output: Callable[[], str],
     spent: Duration = NO_TIME,
 ) -> None:
     """Poll a member's readiness check until it passes. Raises EnvironmentProblem if the member exits or times out.
@@ -43,14 +43,14 @@ async def wait_until_ready(
             while not last.ok:
                 if has_exited():
                     raise ExitedAtStartUp(
-                        f"member {spec.name} exited before it was ready", hint=log_tail(spec, redactor), member=spec.name
+                        f"member {spec.name} exited before it was ready", hint=last_output(), member=spec.name
                     )
                 last = await check_member(spec.name, ready.check, _CHECK_TIMEOUT)
                 if not last.ok:
                     await asyncio.sleep(_POLL_INTERVAL_S)
     except TimeoutError:
         message = f"member {spec.name} was not ready within {ready.within}: {last.detail}"
-        raise FailedStart(message, hint=log_tail(spec, redactor), member=spec.name) from None
+        raise FailedStart(message, hint=last_output(), member=spec.name) from None
     except asyncio.CancelledError as error:
         error.add_note(f"member {spec.name} was not ready: {last.detail}")
         raise
