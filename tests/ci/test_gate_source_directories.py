@@ -55,7 +55,8 @@ def test_a_fix_in_either_directory_makes_a_new_build(team, gate, broken, capsys)
     assert record(RUN + bad) == 1
     team.git("checkout", "--quiet", fixed)
     assert record(RUN + fixed) == 0
-    assert "the same binaries failed" not in str(gate(fixed))
+    decision = str(gate(fixed))
+    assert ("the same binaries failed" in decision, "uncommitted" in decision) == (False, False)
 
 
 @pytest.mark.nightly
@@ -72,10 +73,11 @@ def test_a_failure_follows_both_directories_to_another_commit(team, gate, tmp_pa
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("file", ["app/main.sh", "app/new.sh"])
-def test_an_uncommitted_change_gets_a_warning(team, capsys, file):
+def test_an_uncommitted_change_gets_a_warning(team, gate, capsys, file):
     """The result still counts, because release jobs stamp their version into the source."""
     write_project(broken="")
     commit = team.push()
     Path(file).write_text(MAIN + "# changed")
     assert record(RUN + commit) == 0
     assert "have uncommitted changes" in capsys.readouterr().err
+    assert "killed ran with uncommitted source files" in str(gate(commit))

@@ -12,7 +12,7 @@ from private_docker_engine import run_checked
 from small_compose_project import TWO_MEMBER_MESH, write_project
 
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.checkout_mismatch import find_other_checkout
+from meshkit_chaos.execution.checkout_mismatch import find_other_checkout, has_uncommitted_sources
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.input_files import load_environment_if_valid
@@ -142,7 +142,7 @@ def test_a_labelled_run_warns_about_uncommitted_files_in_its_containers(tmp_path
     Path(file).parent.mkdir(exist_ok=True)
     Path(file).write_text("# edited")
     monkeypatch.setattr(logger, "warning", (warnings := []).append)
-    find_other_checkout(load_environment_if_valid(Path("mesh.yaml")), "HEAD", None)
+    assert has_uncommitted_sources(load_environment_if_valid(Path("mesh.yaml")), "HEAD") == is_used
     assert [repr(file) in warning for warning in warnings] == [True] * is_used
 
 

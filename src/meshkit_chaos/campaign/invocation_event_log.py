@@ -50,6 +50,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``scripts``: the digests of the scripts that measure the system or inject faults, by path from that file's directory.
     ``named_files``: a digest of the files in ``tree`` that the members' settings name.
     ``checkout``: the commit whose binaries or files were deployed, if that is known to differ from the subject's.
+    ``uncommitted``: members may have got source files that are not in the subject's commit.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
 
@@ -77,6 +78,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     named_files: str = ""
     directory: str = ""
     checkout: str = ""
+    uncommitted: bool = False
 
     @property
     def env_option(self) -> str:

@@ -33,14 +33,6 @@ def find_other_checkout(environment: EnvironmentDescription, commit: str, built:
     if tree_hash(source, Path()) in ("", tree):
         is_elsewhere = tree_hash(head, Path()) not in ("", tree)
         source = head if is_elsewhere and _uses_other_files(environment, head, tree) else ""
-    paths = _source_paths(environment)
-    if not source and (_has_changes(paths, tree) or any(map(list_untracked, filter(Path.is_dir, paths)))):
-        logger.warning(f"warning: this run is labelled commit={commit}, but its `binaries` have uncommitted changes")
-    if not source and (files := sorted(set(_find_uncommitted_container_files(environment, tree)))):
-        logger.warning(
-            f"warning: this run is labelled commit={commit}, but its containers may get files that are edited, untracked or "
-            f"ignored by git: {format_list(repr(os.path.relpath(file)) for file in files)}; use a clean checkout"
-        )
     if not source or (source == head and run_git(Path(), "diff", "--quiet", tree, "--").returncode == 0):
         return ""  # in the second case, the commit's files were restored by hand
     logger.warning(
@@ -48,6 +40,21 @@ def find_other_checkout(environment: EnvironmentDescription, commit: str, built:
         "to test the labelled commit, check it out first"
     )
     return source
+
+
+def has_uncommitted_sources(environment: EnvironmentDescription, commit: str) -> bool:
+    """Return whether members may get files that ``commit`` does not have, and warn about them."""
+    if not (tree := tree_hash(commit, Path())):
+        return False
+    paths = _source_paths(environment)
+    if is_edited := _has_changes(paths, tree) or any(map(list_untracked, filter(Path.is_dir, paths))):
+        logger.warning(f"warning: this run is labelled commit={commit}, but its `binaries` have uncommitted changes")
+    if files := sorted(set(_find_uncommitted_container_files(environment, tree))):
+        logger.warning(
+            f"warning: this run is labelled commit={commit}, but its containers may get files that are edited, untracked or "
+            f"ignored by git: {format_list(repr(os.path.relpath(file)) for file in files)}; use a clean checkout"
+        )
+    return is_edited or bool(files)
 
 
 def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str) -> bool:

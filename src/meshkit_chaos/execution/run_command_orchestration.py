@@ -21,7 +21,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.shared_template_variables import merged_vars
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
-from meshkit_chaos.execution.checkout_mismatch import find_other_checkout
+from meshkit_chaos.execution.checkout_mismatch import find_other_checkout, has_uncommitted_sources
 from meshkit_chaos.execution.environment_lease_holder import HeldLease
 from meshkit_chaos.execution.environment_per_run import (
     DeployedRunTarget,
@@ -159,6 +159,8 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                 add_redactor(redact_text)
                 signals = until_reported.enter_context(latch_signals())
                 shard = (f"shard:{options.shard}",) if options.shard else ()
+                commit = options.subject.get("commit", "")
+                checkout = find_other_checkout(run_target.description, commit, target.built)
                 campaign = replace(
                     new_campaign(
                         run_target,
@@ -174,9 +176,10 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     options=tuple(map(redact_text, target.to_arguments())),
                     built_from=portable_path(run_target.description.path) if target.built else "",
                     ci_run=ci_run_url(os.environ),
-                    tree=tree_hash(options.subject.get("commit", ""), Path()),
-                    named_files=named_files_digest(run_target.description, options.subject.get("commit", "")),
-                    checkout=find_other_checkout(run_target.description, options.subject.get("commit", ""), target.built),
+                    tree=tree_hash(commit, Path()),
+                    named_files=named_files_digest(run_target.description, commit),
+                    checkout=checkout,
+                    uncommitted=not checkout and has_uncommitted_sources(run_target.description, commit),
                     environment_file=portable_path(run_target.description.path),
                     control=options.control,
                     moment=options.moment,

@@ -40,6 +40,8 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
     evidence = _without_other_checkouts(evidence, sources, ignored={Path(path).name for path in tooling})
     notes: dict[str, list[str]] = {}
     for name, results in evidence.tested.items():
+        if any(one.verdict == "pass" and one.context.uncommitted for one in results):  # release jobs may stamp a version
+            notes.setdefault("uncommitted source files, so a pass may not hold for the commit itself", []).append(name)
         samples = {_settings_key(one): one for one in reversed(results) if one.runs}
         for key, sample in samples.items():
             if (run := _compare_settings(evidence, sources, sample, listed=policy.environments.paths)) is None:

@@ -109,6 +109,8 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A digest of the committed files that the members' settings name."""
     checkout: str = ""
     """The commit whose binaries or files were deployed, if that is known to differ from the result's label."""
+    uncommitted: bool = False
+    """Whether members may have got source files that are not in the labelled commit."""
 
     def seen_from(self, directory: str) -> RunContext:
         """Return these ``run`` command-line options with their paths relative to another directory of the repository."""
