@@ -21,7 +21,7 @@ from made_up_histories import (
 )
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint, with_limit
-from meshkit_chaos.bisect.search_algorithm import MAX_REPRODUCE_RUNS, CulpritSearch, SearchState
+from meshkit_chaos.bisect.search_algorithm import MAX_REPRODUCE_RUNS, CulpritSearch, SearchState, Suspects
 from meshkit_chaos.bisect.search_report import collect_search_notes, describe_outcome
 from meshkit_chaos.commit_builds.commit_range import iter_positions
 
@@ -51,6 +51,13 @@ def test_deterministic_failure_is_found_at_any_position(count: int, culprit: int
     assert get_outcome_and_suspects(state) == ("found", [culprit])
     assert len(search.builds) <= count.bit_length() + 4
     assert not list(collect_search_notes(search, state))
+
+
+def test_an_unfinished_search_lists_its_main_suspect_first() -> None:
+    """The list of suspects is cut after a few commits."""
+    search, _ = run_search(make_commit_range(30), simulate_failure_from(17))
+    state = SearchState(outcome="unfinished", suspects=Suspects(0xFF << 10, 0.95), likeliest=Suspects(1 << 17, 0.85))
+    assert f"8 commits: {search.history.commits[17].short}, " in describe_outcome(search, state)
 
 
 @pytest.mark.slow

@@ -47,7 +47,8 @@ def describe_outcome(search: CulpritSearch, state: SearchState) -> str:
         case "not-reproduced" | "unfinished":
             if state.suspects.certainty < _MIN_CERTAINTY_SHOWN:
                 return "The search is not finished, and the runs so far point to no commit"
-            return f"The search is not finished. Remaining suspects: {_describe_commits(search, commits)} {certain}"
+            suspects = _describe_commits(search, commits, first=state.likeliest.commits if state.likeliest else 0)
+            return f"The search is not finished. Remaining suspects: {suspects} {certain}"
         case _:
             assert_never(state.outcome)
 
@@ -111,16 +112,17 @@ def _culprit_notes(search: CulpritSearch, position: int) -> Iterator[str]:
         yield f"This commit is a revert, so the change in {culprit.reverts[:10]} was needed."
 
 
-def _describe_commits(search: CulpritSearch, commits: CommitSet) -> str:
+def _describe_commits(search: CulpritSearch, commits: CommitSet, *, first: CommitSet = 0) -> str:
     """Describe a single commit in full, or several commits as "one of N commits" with their short ids."""
     if commits.bit_count() == 1:
         return str(search.history.commits[commits.bit_length() - 1])
-    return f"one of {commits.bit_count()} commits: {_list_short_ids(search, commits)}"
+    return f"one of {commits.bit_count()} commits: {_list_short_ids(search, commits, first=first)}"
 
 
-def _list_short_ids(search: CulpritSearch, commits: CommitSet) -> str:
-    """Format the short hashes of a set of commits as a list."""
-    return format_list(search.history.commits[one].short for one in iter_positions(commits))
+def _list_short_ids(search: CulpritSearch, commits: CommitSet, *, first: CommitSet = 0) -> str:
+    """Format the short hashes of a set of commits as a list. A long list is cut, so it starts with those in ``first``."""
+    positions = (*iter_positions(commits & first), *iter_positions(commits & ~first))
+    return format_list(search.history.commits[one].short for one in positions)
 
 
 def _results_for_commit(search: CulpritSearch, position: int) -> tuple[ObjectiveResult, ...]:
