@@ -397,6 +397,14 @@ def test_the_first_stale_read_of_several_registers_gives_the_time():
     assert re.search(r"3 registers .*, 3(\.\d+)? s after the kill$", sentence), sentence
 
 
+def test_lost_writes_name_the_later_fault_that_may_have_destroyed_them():
+    """The writes were sent after the first fault, but the second is as likely to be the cause."""
+    steps = [{"fault": fault, "target": {"count": 1}, "hold": "4s"} for fault in ("pause", "kill")]
+    write_scenarios(workload=make_workload("set"), steps=steps, objectives=[{"consistent": "data"}])
+    sentence = simulate("writes are lost: {from: 1s, for: 1s}")["consistent-data"].sentence
+    assert sentence.endswith("after the pause, and before the kill"), sentence
+
+
 def test_a_register_that_declines_every_cas_is_no_pass(monkeypatch):
     """Its compare-and-set was never tested, most likely because the request is wrong."""
     apply = WorkloadStore.apply

@@ -22,7 +22,7 @@ from versioned_servers import ALL, BACK, ONE, URL, starts, write_project, write_
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.last_release import with_last_release
-from meshkit_chaos.history.result_to_stored_values import deployed_executables
+from meshkit_chaos.history.result_to_stored_values import deployed_executables, past_objectives
 from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases
 from meshkit_chaos.run.owner_changes import OwnerChanges
@@ -84,6 +84,7 @@ def test_the_gate_credits_the_new_build_only(place, tmp_path):
     for file, opens in (("server.py", True), ("other.py", False)):
         code, out, err = place.command("gate", "check", "--digest", f"web.yaml+{file}")
         assert (code == 0) == opens, out + err
+    assert "src+conf" in place.command("gate", "check", "--digest=web.yaml", "--digest=server.py")[1]
 
 
 @nightly
@@ -218,6 +219,17 @@ def test_a_new_version_that_cannot_start_fails_as_the_new_build(place, tmp_path)
     assert run.ended() == 1, run.said()
     assert set(run.verdict().binaries.values()) == {digest(tmp_path / "server.py")}
     assert "this version cannot read the data" in (run.out / "report.html").read_text()
+    (objective,) = past_objectives(run.verdict())  # the gate quotes this
+    assert "could not start with the new version" in objective.sentence
+
+
+@nightly
+def test_an_old_version_that_cannot_start_is_named(place, tmp_path):
+    """The new version has not been tested, so it does not fail."""
+    write_project(tmp_path, {"from": OTHER}, ALL, other="broken")
+    run = place.run("trial")
+    assert (run.ended(), run.verdict().verdict) == (2, "not-run"), run.said()
+    assert "begins with the old version" in str(run.verdict().findings)
 
 
 @pytest.mark.parametrize("reproducible", [True, pytest.param(False, marks=nightly)])
@@ -396,7 +408,7 @@ def test_a_new_version_that_refuses_every_write_cannot_pass(place, tmp_path, mem
         source = (tmp_path / file).read_text().replace('else "values")', 'else starts + ".values")')
         (tmp_path / file).write_text(source.replace('values.write_text(f"{values.read_text()} ', 'values.open("a").write(f" '))
     run = place.run("trial")
-    assert (run.ended(within=90), "add a `wait` step" in str(run.verdict().findings)) == (2, True), run.said()
+    assert (run.ended(within=90), "either that version is broken" in str(run.verdict().findings)) == (2, True), run.said()
 
 
 @nightly
@@ -457,12 +469,14 @@ def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(pla
     start_persistent(place, ALL, new="one-way")
     run = place.run("trial", "--env=web", "--allow-upgrade")
     assert run.ended() == 3, run.said()
+    advice = run.printed().partition("current state: meshkit-chaos ")[2].splitlines()[0]
     code, out, err = place.command("recover", "web", "--wait=1m")
     assert code == 3
     assert "this version cannot read the data" in " ".join((out + err).split())
     assert sorted(len(starts(tmp_path, member)) for member in "ab") == [2, 6]
     assert len(place.members()) == 2
-    assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
+    code, out, err = place.command(*shlex.split(advice))
+    assert code == 0, out + err
     assert sorted(len(starts(tmp_path, member)) for member in "ab") == [2, 6]
     again = place.run("trial", "--env=web", "--allow-upgrade", out="again")
     assert (again.ended(), again.verdict().verdict) == (2, "invalid")

@@ -95,7 +95,7 @@ def test_failures_are_shown_with_a_hint(golden) -> None:
     workload = structs.replace(
         second, history=HistoryFacts(operations=1, acknowledged=1, anomalies={}, lost_for=None, may_lose=0, witness=())
     )
-    assert find_run_hint(structs.replace(failing, findings=(workload, busy))).endswith(second.hint)
+    assert find_run_hint(structs.replace(failing, findings=(workload, busy))).startswith(second.hint)
     assert find_run_hint(build.passing_run().verdict) == ""
 
 

@@ -17,6 +17,7 @@ from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
 from meshkit_chaos.history.rerun_command_line import with_environment_file
 from meshkit_chaos.json_codec import encode
+from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.judge.invocation_verdict import worst_environment_state
 from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Repetition, Verdict, VerdictName
@@ -106,6 +107,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         tree=started.tree,
         named_files=started.named_files,
         checkout=started.checkout,
+        uncommitted=started.uncommitted,
         directory=started.directory,
         default_environment=started.environment_file if started.directory and "--env" not in options else "",
         shard=next((one.removeprefix("shard:") for one in started.selection if one.startswith("shard:")), ""),
@@ -247,22 +249,27 @@ def effective_faults(record: Record) -> tuple[str, ...]:
 def past_objectives(verdict: Verdict) -> tuple[PastObjective, ...]:
     """Convert every objective of a run for the history. Informational objectives keep their own verdict."""
     joined = objective_verdicts(verdict)
+    failed_starts = (one for one in verdict.findings if one.id.startswith(FAILED_START_PREFIX) and one.verdict == "fail")
+    cause = next((one.sentence for one in failed_starts), "")
     return tuple(
-        _to_past_objective(finding, joined.get(finding.id, finding.verdict))
+        _to_past_objective(finding, joined.get(finding.id, finding.verdict), cause=cause)
         for finding in verdict.findings
         if finding.about == "objective"
     )
 
 
-def _to_past_objective(finding: Finding, verdict: VerdictName) -> PastObjective:
-    """Convert the evaluation of one objective in a run into the value that the history stores, with this verdict."""
+def _to_past_objective(finding: Finding, verdict: VerdictName, *, cause: str) -> PastObjective:
+    """Convert the evaluation of one objective in a run into the value that the history stores, with this verdict.
+
+    ``cause`` describes a member that could not start. It explains an objective that fails only with the whole run.
+    """
     measured, history = finding.measured, finding.history
     if history and history.lost_for is not None:  # stored like a recovery time, so trends, limits and overrides apply to it
         measured = Measurement(lo=history.lost_for, hi=history.lost_for, limit=history.may_lose, resolution=0, window=(0, 0))
     return PastObjective(
         name=finding.id,
         verdict=verdict,
-        sentence=finding.sentence,
+        sentence=cause if cause and verdict == "fail" != finding.verdict else finding.sentence,
         indicator=finding.indicator,
         informational=finding.informational,
         lo=measured.lo if measured else None,

@@ -33,7 +33,8 @@ def judge_failed_starts(record: Record) -> Iterator[Finding]:
         step = f"{later if in_revert else 'during'} {window.fault}"
         step += describe_file_damage(record, window, event.member) or f" ({event.node})"
         excuse = _find_other_cause(record, event, since=event.unready_since or window.intended, until=entry.t)
-        sentence = f"{event.member} could not start again {step}: {event.reason}"
+        how = f"with the {window.version} version" if window.version else "again"
+        sentence = f"{event.member} could not start {how} {step}: {event.reason}"
         if event.unready_since:
             sentence = f"{event.member} was no longer ready after the upgrade ({event.node}): {event.reason}"
         slow = "" if event.exited else "; if it only needs more time, raise `ready.within` and `rollback.within`"

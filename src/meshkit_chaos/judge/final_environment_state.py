@@ -15,6 +15,7 @@ from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 from meshkit_chaos.text_formatting import format_list
 
+REPAIR_HINT: Final = "repair the system, and run `meshkit-chaos recover`, with --accept to keep its current state"
 TORN_DOWN_HINT: Final = (
     "the environment has since been torn down, so nothing is running; but its rollback failed, which would matter in a "
     "persistent environment"
@@ -66,7 +67,7 @@ def _dirty_hint(record: Record) -> str:
     if complete_teardown_evidence(record):
         return TORN_DOWN_HINT
     if (verified := record.last(ev.EnvironmentVerified)) and any("recover --accept" in one for one in verified[1].differences):
-        return "repair the system, and run `meshkit-chaos recover`, with --accept to keep its current state"
+        return REPAIR_HINT
     return "run `meshkit-chaos recover`"
 
 

@@ -6,12 +6,10 @@ from collections.abc import Sequence
 from typing import Final
 
 from meshkit_chaos.consistency.operations import NEVER, Operation
-from meshkit_chaos.faults.member_action_types import SelectVersion
-from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 
 _MIN_REFUSED: Final = 10
-_ADVICE: Final = "if the system needs more time, add a `wait` step"
+_ADVICE: Final = "either that version is broken, or the scenario needs a longer `wait` step"
 
 
 def describe_untested_version(record: Record, writes: Sequence[Operation], *, noun: str) -> str:
@@ -19,15 +17,13 @@ def describe_untested_version(record: Record, writes: Sequence[Operation], *, no
     windows = fault_windows(record)
     upgrades = [one for one in windows if one.fault == "upgrade"]
     others = [one for one in windows if one.fault != "upgrade"]
-    calls = ((event.node, call) for _, event in record.of(ev.FaultIntended) for call in event.calls)
-    rollbacks = {node for node, call in calls if isinstance(call, SelectVersion) and call.version == "old"}
     began = min(one.intended for one in windows)
     writable = {one.member for one in writes if one.outcome == "ok" and (one.end_ns or 0) < began}
     for index, window in enumerate(upgrades):
-        later, is_new = upgrades[index + 1 :], window.node not in rollbacks
-        is_final = not later or (is_new and later[0].node in rollbacks)
+        later, is_new = upgrades[index + 1 :], window.version != "old"
+        is_final = not later or (is_new and later[0].version == "old")
         if is_final and _were_all_refused(writes, window, later, excused=others if later else ()):
-            return f"no {noun} was acknowledged after the upgrade; {_ADVICE}"
+            return f"no {noun} was acknowledged after the {'upgrade' if is_new else 'rollback'}; {_ADVICE}"
         (member,) = window.members
         if is_new and writable > {member}:  # a sole primary may have handed over its role
             own = [one for one in writes if one.member == member]

@@ -34,6 +34,7 @@ from meshkit_chaos.report.shared_labels_and_formats import (
     format_limit,
     format_measurement,
     format_subject,
+    needs_repair,
     was_simulated,
     was_torn_down,
 )
@@ -112,7 +113,10 @@ def format_verdict_table(
     lines += _wrap(f"build {format_subject(invocation.subject)}", width=columns, indent="  ")
     if invocation.environment == "dirty" and recover and not was_torn_down(invocation.runs):
         lines += _format_dirty_reason(invocation, width=columns)
-        lines += ["", f"  clean up first: {one_line(recover)} --wait 5m"]
+        if needs_repair(invocation.runs):
+            lines += ["", f"  to keep the system's current state: {one_line(recover)} --accept --wait 5m"]
+        else:
+            lines += ["", f"  clean up first: {one_line(recover)} --wait 5m"]
     lines += _format_suggested_scenario(invocation, width=columns)
     lines += [""] if reports else []
     lines += [f"  {one_line(name):<12} {one_line(path)}" for name, path in reports]

@@ -11,7 +11,7 @@ from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
-from meshkit_chaos.judge.final_environment_state import TORN_DOWN_HINT
+from meshkit_chaos.judge.final_environment_state import REPAIR_HINT, TORN_DOWN_HINT
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.recovery_objectives import HOLD_LONGER
 from meshkit_chaos.judge.verdict_and_finding_types import (
@@ -77,6 +77,11 @@ def was_torn_down(runs: Sequence[Verdict]) -> bool:
     return bool(dirty) and all(any(finding.hint == TORN_DOWN_HINT for finding in run.findings) for run in dirty)
 
 
+def needs_repair(runs: Sequence[Verdict]) -> bool:
+    """Return whether a run left a change that ``recover`` cannot undo, such as an irreversible upgrade."""
+    return any(finding.hint == REPAIR_HINT for run in runs for finding in run.findings)
+
+
 def was_simulated(invocation: InvocationVerdict) -> bool:
     """Return whether any run of an invocation used a simulated system."""
     return any(is_simulated(run.binaries) for run in invocation.runs)
@@ -84,11 +89,12 @@ def was_simulated(invocation: InvocationVerdict) -> bool:
 
 def describe_exit_code(invocation: InvocationVerdict) -> str:
     """Return an invocation's exit code with an explanation, such as "exit 1: an objective was missed"."""
+    advice = REPAIR_HINT if needs_repair(invocation.runs) else "run `meshkit-chaos recover --wait 5m` first"
     meanings = {
         0: "exit 0: every scenario passed",
         1: "exit 1: an objective was missed",
         2: "exit 2: not a pass, because evidence is missing or invalid",
-        3: "exit 3: the environment was left dirty; run `meshkit-chaos recover --wait 5m` first"
+        3: f"exit 3: the environment was left dirty; {advice}"
         if not was_torn_down(invocation.runs)
         else "exit 3: the environment was left dirty, but has since been torn down, so there is nothing to recover",
     }
@@ -153,14 +159,14 @@ def limit_usage(finding: Finding) -> float:
 def find_run_hint(verdict: Verdict) -> str:
     """Return the first troubleshooting hint for a run that did not pass, or "".
 
-    The hint about an overloaded host comes first, because it may explain the others. A workload's hint follows it, because a
-    quiet machine may not help there. A hint from any finding but the main one is prefixed with that finding's sentence.
+    The hint about an overloaded host comes first, because it may explain the others. Only a workload's hint precedes it,
+    because it quotes the members' errors. A hint from any finding but the main one is prefixed with that finding's sentence.
     """
     findings = _deciding_findings(verdict) if verdict.verdict != "pass" else []
     for finding in sorted(findings, key=lambda finding: finding.id != MACHINE_RESOURCES_ID):
         hint = finding.hint.partition(FAULT_FREE_HINT)[0].rstrip("; ")
         if finding.id == MACHINE_RESOURCES_ID and (other := next((one for one in findings if one.history and one.hint), None)):
-            hint = f"{hint}; if that does not help: {other.hint}"
+            return f"{other.hint}; also, {finding.sentence}: {hint}"
         if hint:
             return hint if finding is findings[0] else f"{finding.sentence}: {hint}"
     return ""

@@ -298,7 +298,7 @@ class Engine:
             members = await self._environment.deploy()
             await self._executor.versions.identify()
         except ChaosError as error:
-            self.emit(ev.DeployFailed(reason=error.with_hint))
+            self.emit(ev.DeployFailed(reason=self._executor.versions.explain_failed_deployment(error.with_hint)))
             return
         self._start_sampling()
         self.emit(ev.DeployDone(members=members))

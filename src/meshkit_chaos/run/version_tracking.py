@@ -18,6 +18,7 @@ from meshkit_chaos.run_journal import events as ev
 _SAME_DIGEST_HINT: Final = (
     "name another version under `upgrade`; if members run an interpreter or a wrapper, list their code under `binaries`"
 )
+_WRAPPER_HINT: Final = "if the command is a wrapper, name the program that it executes, or list the code under `binaries`"
 
 
 class VersionTracker:
@@ -44,6 +45,13 @@ class VersionTracker:
     def interrupted(self) -> list[str]:
         """The members whose change of version has begun, but was not confirmed."""
         return [member for member, state in self._moved.items() if state is None]
+
+    def explain_failed_deployment(self, reason: str) -> str:
+        """Add to the reason that the deployment used the old version, which is easy to overlook."""
+        if self._source is None or self._old:
+            return reason
+        release = self._source.old_version.release
+        return f"{reason} (the run begins with the old version{release and f', {release},'} and the current file's settings)"
 
     async def identify(self) -> None:
         """Record both versions before any upgrade, so that even a new version that cannot start gets the result."""
@@ -109,7 +117,7 @@ class VersionTracker:
             elif call.version == "new" and is_old and not self._is_unchanged(member):
                 problems[member] = f"both versions have the same digest ({state.binary_digest[:12]}); {_SAME_DIGEST_HINT}"
             elif call.version == "new" and self._new[member].binary_digest not in {"", state.binary_digest}:
-                problems[member] = f"it runs {state.binary_digest[:12]}, which is not the new version; {_SAME_DIGEST_HINT}"
+                problems[member] = f"it runs {state.binary_digest[:12]}, which is not the new version; {_WRAPPER_HINT}"
             else:
                 self._moved[member] = state
         return problems

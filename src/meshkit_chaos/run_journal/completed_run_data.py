@@ -10,7 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from meshkit_chaos.faults import CATALOGUE, LeverCall, Start
-from meshkit_chaos.faults.member_action_types import find_lasting_call
+from meshkit_chaos.faults.member_action_types import SelectVersion, find_lasting_call
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.sample_data_types import Samples
 from meshkit_chaos.slo import PhaseName
@@ -131,6 +131,8 @@ class FaultWindow(Struct, frozen=True, kw_only=True):
     starts: bool = False
     restarts: bool = False
     starting: int | None = None
+    version: str = ""
+    """The version, "old" or "new", to which an upgrade step moves its member."""
     failed: str = ""
     revert_failed: str = ""
     started_unready: int | None = None
@@ -208,6 +210,7 @@ def _open_window(intent: ev.FaultIntended, t: int) -> FaultWindow:
         intended=t,
         may_exit=intent.may_exit,
         starts=starts,
+        version=next((call.version for call in intent.calls if isinstance(call, SelectVersion)), ""),
         restarts=starts and find_lasting_call(intent.calls) is None,
     )
 
