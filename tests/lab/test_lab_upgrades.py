@@ -32,6 +32,7 @@ from meshkit_chaos.run_journal import events as ev
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 nightly = pytest.mark.nightly
 OTHER = {"binaries": {"server": "other.py"}}
+SLOWLY = ALL | {"with": {"pause": "1s"}}
 
 
 @pytest.fixture
@@ -221,6 +222,37 @@ def test_a_new_version_that_cannot_start_fails_as_the_new_build(place, tmp_path)
     assert "this version cannot read the data" in (run.out / "report.html").read_text()
     (objective,) = past_objectives(run.verdict())  # the gate quotes this
     assert "could not start with the new version" in objective.sentence
+
+
+@pytest.mark.parametrize(
+    ("new", "objective", "steps", "verdict"),
+    [
+        ("cannot-mix", "recover", [ONE, {"wait": "1s"}, ALL], "inconclusive"),
+        ("cannot-mix", "recover", [ONE, {"wait": "1s"}, BACK], "inconclusive"),
+        ("cannot-mix", "recover", [SLOWLY], "inconclusive"),
+        ("cannot-mix", "recover", [SLOWLY, {"wait": "2s"}, BACK], "inconclusive"),
+        ("cannot-mix", "converge", [ONE, {"wait": "1s"}, ALL], "inconclusive"),
+        ("cannot-mix", "stay", [ONE, {"wait": "1s"}, ALL], "inconclusive"),
+        ("cannot-mix", "always", [ONE, {"wait": "1s"}, ALL], "inconclusive"),
+        ("cannot-mix", "recover", [ONE, {"wait": "8s"}, ALL], "fail"),
+        ("slow-after-a", "recover", [ONE, {"wait": "1s"}, SLOWLY], "pass"),
+        ("2", "recover", [ONE, {"wait": "1s"}, SLOWLY], "pass"),
+    ],
+)
+def test_the_rest_of_an_upgrade_does_not_count_as_a_recovery(place, tmp_path, new, objective, steps, verdict):
+    """A mixed cluster that never works is good again within the limit, once it is no longer mixed."""
+    write_project(tmp_path, {"from": OTHER}, *steps, own=new, members=["a", "b", "c"])
+    scenarios = json.loads((tmp_path / "chaos-scenarios.yaml").read_text())
+    scenarios["indicators"]["up"]["probe"]["every"] = "200ms"
+    limits = {"stay": {"during": "inject", "tolerate": "6s"}, "always": {"tolerate": "6s"}}
+    limit = limits.get(objective, {"within": "6s", "disturbance": "optional"})
+    scenarios["scenarios"][0]["objectives"] = [{objective: "up"} | limit]
+    (tmp_path / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
+    (run := place.run("trial")).ended(within=90)
+    (finding,) = (one for one in run.verdict().findings if one.about == "objective")
+    assert finding.verdict == verdict, finding
+    assert ("may have ended the outage" in finding.sentence) == (verdict == "inconclusive")
+    assert ("had not recovered from" in finding.sentence) == (new == "slow-after-a")
 
 
 @nightly
@@ -498,6 +530,7 @@ def test_the_restored_version_must_work_and_have_its_data(place, tmp_path, new, 
     assert place.command("env", "up", "web.yaml")[0] == 0
     run = place.run("trial", "--env=web", "--allow-upgrade")
     assert (run.ended(within=90), problem in run.said()) == (3 if problem else 0, True), run.said() + run.printed()
+    assert ("recover web --accept" in place.command("env", "status", "web")[1]) == bool(problem)
     assert place.command("recover", "web", "--wait=1m")[0] == (3 if problem else 0)
     assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
 

@@ -40,6 +40,10 @@ while True:
         has_harmful_peer = name == "b" and pathlib.Path(starts).read_text().splitlines()[-1].startswith("a harms-peer")
         if VERSION == "turns-unready" and age > 2 or VERSION == "briefly-unready" and 2 < age < 4.5 or has_harmful_peer:
             status = 503 if path == "/ready" else status
+        versions = dict(line.split()[:2] for line in pathlib.Path(starts).read_text().splitlines())
+        is_mixed = len(set(versions.values())) > 1
+        if VERSION == "cannot-mix" and is_mixed or VERSION == "slow-after-a" and name != "a" and age < 2:
+            status = 503 if path == "/" else status
         client.sendall(f"HTTP/1.0 {status} OK\\r\\n\\r\\n[{','.join(values.read_text().split())}]".encode())
 """
 URL = "http://${member.host}:${member.port.web}/"

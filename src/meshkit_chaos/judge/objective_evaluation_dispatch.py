@@ -23,6 +23,7 @@ from meshkit_chaos.judge.recovery_start_points import expected_sampling_end, obs
 from meshkit_chaos.judge.runner_stalls import find_delayed_period, find_late_revert
 from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
 from meshkit_chaos.judge.throttled_helpers import excuse_throttled_helper
+from meshkit_chaos.judge.unfinished_upgrade_recoveries import account_for_later_upgrades
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
 from meshkit_chaos.judge.workload_objectives import judge_consistent
 from meshkit_chaos.run_journal import events as ev
@@ -62,6 +63,7 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
 
     result = excuse_handovers(record, indicator, evaluate(record), evaluate)
     result = excuse_throttled_helper(record, result, evaluate)
+    result = account_for_later_upgrades(result, record, objective, indicator, scenario.objectives)
     if result.verdict == "inconclusive":
         return result
     if delayed := find_late_revert(record):

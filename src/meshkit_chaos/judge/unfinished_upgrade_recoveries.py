@@ -1,0 +1,90 @@
+"""Keeps a later upgrade step from passing for a recovery.
+
+If two versions cannot work together, the outage ends with the rollout or the rollback. Its length then only shows how long the
+scenario waited.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+
+from msgspec import structs
+
+from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.judge.injection_windows import find_injections
+from meshkit_chaos.judge.recovery_start_points import find_origins, observed_points
+from meshkit_chaos.judge.stay_slo_phase_spans import find_phase_spans
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.plan import step_of
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record
+from meshkit_chaos.slo import Indicator, Objective
+from meshkit_chaos.text_formatting import format_list
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Pause:
+    """The time between two changes of version. ``last`` is the indicator's last known sample in that time."""
+
+    after: FaultWindow
+    before: FaultWindow
+    last: IndicatorPoint
+    is_mixed: bool
+
+
+def account_for_later_upgrades(
+    result: Finding, record: Record, objective: Objective, indicator: Indicator, objectives: Sequence[Objective]
+) -> Finding:
+    """Make an objective that limits outages inconclusive if one may have ended only because more members changed version.
+
+    A bad sample within one step, as during a slow election, only gets a note if the mixed cluster was good at another point.
+    """
+    if result.verdict == "fail" or not (result.measured or (objective.tolerate and objective.tolerate.ns)):
+        return result
+    pauses = list(_find_pauses(record, indicator))
+    bad = [one for one in pauses if one.last.state == "bad" and _is_evaluated(record, one, objective, objectives)]
+    working_directions = {one.after.version for one in pauses if one.last.state == "good" and one.is_mixed}
+    for pause in bad:
+        node, following = pause.after.node, pause.before.node
+        if step_of(node) != step_of(following) or pause.after.version not in working_directions:
+            sentence = (
+                f"it is not known whether {indicator.name} recovers from {node}: it was still bad when {following} began, "
+                "which may have ended the outage"
+            )
+            hint = f"make the `wait` or `pause` after {node} longer than the objective's limit"
+            return structs.replace(result, verdict="inconclusive", sentence=sentence, hint=hint, measured=None, share=None)
+    if not bad:
+        return result
+    note = f"it had not recovered from {format_list(one.after.node for one in bad)} when the next member changed its version"
+    return structs.replace(result, sentence=f"{result.sentence}; {note}")
+
+
+def _is_evaluated(record: Record, pause: _Pause, objective: Objective, objectives: Sequence[Objective]) -> bool:
+    """Return whether a pause follows one of an objective's injections, or it or that injection is in the objective's phase."""
+    if objective.type.measures == "recovery":
+        origins = find_origins(record, objective, objectives)
+        return any(not isinstance(one, str) and one.node == pause.after.node for one in origins)
+    spans = find_phase_spans(record, objective.during)
+    return objective.during is None or any(one.start < pause.last.end and pause.after.intended < one.end for one in spans)
+
+
+def _find_pauses(record: Record, indicator: Indicator) -> Iterator[_Pause]:
+    """Yield the pauses between consecutive changes of version that have a known sample, and no other active fault."""
+    windows = sorted(find_injections(record), key=lambda one: one.intended)
+    if record.started is None or not any(one.version for one in windows):
+        return
+    known = [one for one in observed_points(record, indicator) if one.state != "unknown"]
+    versions = dict.fromkeys(record.started.plan.capabilities.members, "old")
+    for window, following in pairwise(windows):
+        versions |= dict.fromkeys(window.members, window.version) if window.version else {}
+        if not (window.version and following.version) or window.reverted is None:
+            continue
+        between = [one for one in known if window.reverted <= one.start and one.end <= following.intended]
+        if between and not any(_is_other_active_fault(one, window) for one in windows):
+            yield _Pause(after=window, before=following, last=between[-1], is_mixed=len({*versions.values()}) > 1)
+
+
+def _is_other_active_fault(other: FaultWindow, upgrade: FaultWindow) -> bool:
+    is_over = other.reverted is not None and other.reverted < upgrade.intended
+    return not other.version and other.intended <= upgrade.intended and not is_over
