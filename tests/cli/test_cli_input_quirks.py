@@ -118,6 +118,8 @@ def test_the_cause_before_a_usage_text_is_quoted(golden):
     assert tail == golden
     assert tail.count("noise") == 8
     assert output_tail(b"x" * 5000).endswith("x…")
+    traceback = b'Traceback (most recent call last):\n  File "a.py", line 1\n    ^^^^\njson.JSONDecodeError: no value\n'
+    assert output_tail(traceback).endswith("output: json.JSONDecodeError: no value")
 
 
 @pytest.mark.parametrize("start", [None, "", "version: 1\n", "version: 1\nscenarios: []\n", "version: 1\nscenarios: # none\n"])

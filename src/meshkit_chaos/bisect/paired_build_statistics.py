@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import cache
-from itertools import accumulate, combinations_with_replacement
+from itertools import accumulate, combinations_with_replacement, count
 from math import inf, isfinite
 from typing import Final, Literal
 
@@ -162,7 +162,8 @@ def _describe_no_difference(results: _ResultPairs, bound: float, level: float) -
     """
     runs = f"{format_count(len(results), 'run')} of each build"
     if not _signed_rank_cutoff(len(results), level):
-        return "undecided", f"too few runs to detect any difference: {runs}"
+        needed = next(pairs for pairs in count(1) if _signed_rank_cutoff(pairs, level))
+        return "undecided", f"too few runs to detect any difference: {runs}, and at least {needed} are needed"
     base_failures, head_failures = sum(base.failed for base, _ in results), sum(head.failed for _, head in results)
     above = f" above {format_upper_bound(int(bound))}" if isfinite(bound) else ""
     failures = f"; fails in {head_failures} (base: {base_failures})" if base_failures else ""

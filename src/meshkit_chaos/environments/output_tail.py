@@ -12,6 +12,8 @@ _CRASH: Final = re.compile(
     r'^(panic: |fatal error: |\w*Error: Cannot find |Unhandled exception|Exception in thread )|"level":"(fatal|panic)"'
 )
 """The line in which Go, .NET, Java or Node reports the cause of a crash."""
+_PYTHON_TRACEBACK: Final = "Traceback (most recent call last):"
+_PYTHON_ERROR: Final = re.compile(r"[\w.]+(Error|Exception): ")
 
 
 def output_tail(output: bytes) -> str:
@@ -22,6 +24,8 @@ def output_tail(output: bytes) -> str:
     """
     lines = [line.strip() for line in output[-_SEARCHED_BYTES:].decode(errors="replace").splitlines() if line.strip()]
     cause = next((line for line in reversed(lines) if _CRASH.search(line)), "")
+    if _PYTHON_TRACEBACK in lines and _PYTHON_ERROR.match(lines[-1]):
+        cause = lines[-1]
     if cause and cause not in lines[-_LINES:]:
         lines = [cause, "…", lines[-1]]
     elif cause and cause == lines[-1]:  # a short summary would otherwise end before the cause

@@ -37,7 +37,7 @@ def find_other_checkout(environment: EnvironmentDescription, commit: str, built:
         return ""  # in the second case, the commit's files were restored by hand
     logger.warning(
         f"warning: this run is labelled commit={commit}, but uses binaries or files of commit {source[:12]}; "
-        "to test the labelled commit, check it out first"
+        f"to test the labelled commit, {'check it out' if source == head else 'run `native build` in its checkout'} first"
     )
     return source
 

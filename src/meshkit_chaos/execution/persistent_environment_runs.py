@@ -48,6 +48,7 @@ from meshkit_chaos.run.rollback_after_crash import (
     touched_nothing,
 )
 from meshkit_chaos.run.single_run_orchestration import run_once
+from meshkit_chaos.run.version_restoration import format_recover_command
 from meshkit_chaos.run.watchdog_heartbeat_client import NO_FOLLOW_UP, FollowUpCommand
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
@@ -299,7 +300,7 @@ def _require_clean(folder: Path, environment_id: str) -> None:
     The caller must hold the environment's lock, so that no runner or watchdog is working on it.
     """
     quarantine = env_state.load_quarantine(folder)
-    hint = f"meshkit-chaos recover {environment_id}"
+    hint = format_recover_command(environment_id, quarantine.differences if quarantine else ())
     if quarantine is not None:
         raise EnvironmentDirty(f"environment {environment_id} is dirty: {'; '.join(quarantine.differences)}", hint=hint)
     unfinished = env_state.load_open_run(folder)

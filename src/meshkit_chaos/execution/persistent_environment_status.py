@@ -22,6 +22,7 @@ from meshkit_chaos.environments.state_directory import (
 )
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, EnvironmentProblem
 from meshkit_chaos.faults import MemberState
+from meshkit_chaos.run.version_restoration import format_recover_command
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,11 +66,12 @@ class EnvironmentStatus:
     def format_lines(self) -> list[str]:
         """Format the status as text: a summary line, followed by unobserved members and addresses."""
         states = ", ".join(f"{name} {'unseen' if name in self.unseen else state}" for name, state in self.members.items())
-        since = f" until you run `meshkit-chaos recover {self.id}`; this was found after a run" if self.found_by_run else ""
+        recover = format_recover_command(self.id, self.dirty)
+        since = f" until you run `{recover}`; this was found after a run" if self.found_by_run else ""
         dirty_note = f"; DIRTY{since}: {'; '.join(self.dirty)}" if self.dirty else ""
         run = f"; a run is using it: {self.open_run}" if self.open_run else ""
         if self.needs_recover:
-            run = f"; a run on it crashed or ended dirty: meshkit-chaos recover {self.id}"
+            run = f"; a run on it crashed or ended dirty: {recover}"
         unknown_lines = [f"  {name} is {self.members[name]}" for name in self.unseen]
         return [
             f"{self.id}: {states or 'not deployed'}{dirty_note}{run}",

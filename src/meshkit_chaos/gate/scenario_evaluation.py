@@ -204,7 +204,7 @@ def _check_missing_result(case: RequiredScenario) -> Item | None:
                 sentence += f"; it deployed {format_list(deployed)}"
             item = _first_run_item(case, "other-subject", sentence, _RERUN_REMEDY)
             hint = "for a launcher script, pass the --digest of the program that it starts with `exec`"
-            if len(case.subject.digests) > 1:
+            if any(len(run.executables) > 1 for run in last.runs):
                 hint = f"if one member uses several binaries, join them, as in --digest src+conf; {hint}"
             if deployed and case.subject.tested_by(last, "commit") and not any(run.executables for run in last.runs):
                 others = sorted({f"--digest {digest}" for run in last.runs for digest in run.binaries.values()})

@@ -24,6 +24,12 @@ _POLL_INTERVAL_S: Final = 0.5
 _ADVICE: Final = "to keep the new version, use `meshkit-chaos recover --accept`"
 
 
+def format_recover_command(environment_id: str, differences: Collection[str]) -> str:
+    """Return the command that clears a dirty environment. A plain ``recover`` cannot verify that data was repaired."""
+    needs_acceptance = any(one.startswith(BROKEN_BY_RESTORING) for one in differences)
+    return f"meshkit-chaos recover {environment_id}" + " --accept --wait 5m" * needs_acceptance
+
+
 async def restore_first_version(
     environment: Environment,
     description: EnvironmentDescription,
