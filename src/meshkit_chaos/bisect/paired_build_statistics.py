@@ -60,6 +60,19 @@ def default_pair_count(objectives: int) -> int:
     return _DEFAULT_PAIRS + (objectives - 1).bit_length()
 
 
+def minimum_pair_count(objectives: int) -> int:
+    """Return the number of run pairs below which a comparison of so many objectives cannot pass."""
+    return _fewest_pairs(_significance_level(objectives))
+
+
+def _significance_level(objectives: int) -> float:
+    return FALSE_POSITIVE_RATE / _TESTS_PER_OBJECTIVE / max(1, objectives)
+
+
+def _fewest_pairs(level: float) -> int:
+    return next(pairs for pairs in count(1) if _signed_rank_cutoff(pairs, level))
+
+
 def find_differences(
     trials: Mapping[str, Sequence[TrialPair]], objectives: Mapping[str, Sequence[str]] | None = None
 ) -> tuple[BuildDifference, ...]:
@@ -73,7 +86,7 @@ def find_differences(
         for scenario, pairs in trials.items()
         for objective in _objective_names(pairs, (objectives or {}).get(scenario, ()))
     ]
-    level = FALSE_POSITIVE_RATE / _TESTS_PER_OBJECTIVE / max(1, len(targets))
+    level = _significance_level(len(targets))
     return tuple(_compare_objective(scenario, objective, trials[scenario], level) for scenario, objective in targets)
 
 
@@ -162,8 +175,7 @@ def _describe_no_difference(results: _ResultPairs, bound: float, level: float) -
     """
     runs = f"{format_count(len(results), 'run')} of each build"
     if not _signed_rank_cutoff(len(results), level):
-        needed = next(pairs for pairs in count(1) if _signed_rank_cutoff(pairs, level))
-        return "undecided", f"too few runs to detect any difference: {runs}, and at least {needed} are needed"
+        return "undecided", f"too few runs to detect any difference: {runs}, and at least {_fewest_pairs(level)} are needed"
     base_failures, head_failures = sum(base.failed for base, _ in results), sum(head.failed for _, head in results)
     above = f" above {format_upper_bound(int(bound))}" if isfinite(bound) else ""
     failures = f"; fails in {head_failures} (base: {base_failures})" if base_failures else ""

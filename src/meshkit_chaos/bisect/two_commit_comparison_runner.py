@@ -11,7 +11,13 @@ from pathlib import Path
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table, select_affected_scenarios
 from meshkit_chaos.bisect.build_comparison_text import format_comparison_markdown, summarize_differences
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint, never_starts
-from meshkit_chaos.bisect.paired_build_statistics import MAX_PAIRS, TrialPair, default_pair_count, find_differences
+from meshkit_chaos.bisect.paired_build_statistics import (
+    MAX_PAIRS,
+    TrialPair,
+    default_pair_count,
+    find_differences,
+    minimum_pair_count,
+)
 from meshkit_chaos.bisect.result_json_types import CompareResult
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, describe_trial, open_commit_runner
 from meshkit_chaos.bisect.untested_changes import describe_unreferenced_changes, describe_untested_changes
@@ -172,9 +178,10 @@ def _run_pairs(
     The order within a pair is random, so that drift over time favours neither build. Up to half of the pairs are replaced
     if they have no verdict.
     """
-    pair_count = comparison.runs or default_pair_count(
-        sum(not item.informational for scenario in scenarios for item in scenario.objectives)
-    )
+    objectives = sum(not item.informational for scenario in scenarios for item in scenario.objectives)
+    pair_count = comparison.runs or default_pair_count(objectives)
+    if pair_count < (needed := minimum_pair_count(objectives)):
+        logger.warning(f"warning: with fewer than {needed} runs, the comparison cannot show that the builds are equally fast")
     logger.info(
         f"{format_list(item.id for item in scenarios)}: {format_count(pair_count, 'run')} of each build, seed {comparison.seed}"
     )

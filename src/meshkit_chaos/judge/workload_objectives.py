@@ -293,7 +293,12 @@ def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
         for time in (first, last)
     )
     fault = f"the {window.fault}" + (f" ({window.node})" if sum(one.fault == window.fault for one in windows) > 1 else "")
-    later = dict.fromkeys(f"the {one.fault}" for one in windows if one.intended > last and one.fault != window.fault)
+    sent = max(one.start_ns or 0 for one in operations)
+    later = dict.fromkeys(
+        f"the {one.fault}"
+        for one in windows
+        if one.intended > window.intended and (one.injected or one.intended) > sent and one.fault != window.fault
+    )
     fault += f", and before {format_list(later)}" if later else ""  # a later fault can destroy earlier writes
     if len(operations) == 1 or (begin, begin_side) == (end, end_side):
         return f", {end} {end_side} {fault}"

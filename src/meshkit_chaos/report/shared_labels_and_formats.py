@@ -14,6 +14,7 @@ from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
 from meshkit_chaos.judge.final_environment_state import REPAIR_HINT, TORN_DOWN_HINT
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.recovery_objectives import HOLD_LONGER
+from meshkit_chaos.judge.unfinished_upgrade_recoveries import WAIT_LONGER
 from meshkit_chaos.judge.verdict_and_finding_types import (
     EnvironmentName,
     Finding,
@@ -167,6 +168,8 @@ def find_run_hint(verdict: Verdict) -> str:
         hint = finding.hint.partition(FAULT_FREE_HINT)[0].rstrip("; ")
         if finding.id == MACHINE_RESOURCES_ID and (other := next((one for one in findings if one.history and one.hint), None)):
             return f"{other.hint}; also, {finding.sentence}: {hint}"
+        if finding.id == MACHINE_RESOURCES_ID and findings[0].hint.endswith(WAIT_LONGER):
+            hint = f"{hint}; or {findings[0].hint}"
         if hint:
             return hint if finding is findings[0] else f"{finding.sentence}: {hint}"
     return ""
