@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 from gate_commands import record
 
+from meshkit_chaos.cli.app import run
+
 pytestmark = pytest.mark.slow
 ENVIRONMENT = """\
 version: 1
@@ -71,13 +73,39 @@ def test_a_failure_follows_both_directories_to_another_commit(team, gate, tmp_pa
     assert "the same binaries failed" in str(gate())
 
 
-@pytest.mark.nightly
-@pytest.mark.parametrize("file", ["app/main.sh", "app/new.sh"])
-def test_an_uncommitted_change_gets_a_warning(team, gate, capsys, file):
-    """The result still counts, because release jobs stamp their version into the source."""
+@pytest.mark.parametrize(
+    ("file", "text", "counts"),
+    [
+        ("app/main.sh", MAIN, False),
+        *(
+            pytest.param(*case, marks=pytest.mark.nightly)
+            for case in [
+                ("conf/main.sh", "TIMEOUT=5\n", False),
+                ("conf/main.sh", "VERSION=1.5\nTIMEOUT=5\n", False),
+                ("conf/main.sh", "VERSION=1.5\n", True),
+                ("app/_version.py", "'1.5'\n", True),
+                ("app/README.md", "More\n", True),
+                ("app/generated.sh", "true\n", True),
+            ]
+        ),
+    ],
+)
+def test_a_pass_with_uncommitted_edits_does_not_count(team, gate, capsys, file, text, counts):
+    """A version stamp or a new file only gets a note, because release jobs write those."""
     write_project(broken="")
+    Path("app/main.sh").write_text(f": old\n{MAIN}")
+    for name in ("app/_version.py", "app/README.md"):
+        Path(name).write_text("'dev'\n")
     commit = team.push()
-    Path(file).write_text(MAIN + "# changed")
+    Path(file).write_text(text)
     assert record(RUN + commit) == 0
     assert "have uncommitted changes" in capsys.readouterr().err
-    assert "killed ran with uncommitted source files" in str(gate(commit))
+    team.git("checkout", "--quiet", ".")
+    expected = "killed ran with uncommitted source files" if counts else f"uncommitted edits of {file!r}"
+    for options in ((), ("--digest=tested",)):
+        run(["gate", "check", f"--subject=commit={commit}", *options])
+        assert expected in " ".join(capsys.readouterr().out.split())
+    if not counts:
+        assert not gate(commit)["open"]
+        assert record(RUN + commit) == 0
+        assert gate(commit)["open"]

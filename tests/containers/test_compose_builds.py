@@ -12,7 +12,7 @@ from private_docker_engine import run_checked
 from small_compose_project import TWO_MEMBER_MESH, write_project
 
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.checkout_mismatch import find_other_checkout, has_uncommitted_sources
+from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_other_checkout, has_uncommitted_sources
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.input_files import load_environment_if_valid
@@ -144,6 +144,8 @@ def test_a_labelled_run_warns_about_uncommitted_files_in_its_containers(tmp_path
     monkeypatch.setattr(logger, "warning", (warnings := []).append)
     assert has_uncommitted_sources(load_environment_if_valid(Path("mesh.yaml")), "HEAD") == is_used
     assert [repr(file) in warning for warning in warnings] == [True] * is_used
+    edited = find_edited_sources(load_environment_if_valid(Path("mesh.yaml")), "HEAD")
+    assert edited == (file,) * (file in ("app/serve.sh", "Dockerfile"))
 
 
 @pytest.mark.nightly

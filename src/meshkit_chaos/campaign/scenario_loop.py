@@ -92,8 +92,8 @@ class Campaign:
     ``stop_reason`` is called before each run, and returns a reason to stop or an empty string. ``previous_ids`` maps the id of
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
     chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
-    ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``uncommitted``, ``directory`` and ``environment_file`` are only
-    recorded in ``InvocationStarted``.
+    ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``uncommitted``, ``edited``, ``directory`` and ``environment_file`` are
+    only recorded in ``InvocationStarted``.
     """
 
     out: Path
@@ -123,6 +123,7 @@ class Campaign:
     named_files: str = ""
     checkout: str = ""
     uncommitted: bool = False
+    edited: tuple[str, ...] = ()
     directory: str = ""
     environment_file: str = ""
 
@@ -167,6 +168,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         named_files=campaign.named_files,
         checkout=campaign.checkout,
         uncommitted=campaign.uncommitted,
+        edited=campaign.edited,
         out=str(campaign.out),
         environment_file=campaign.environment_file,
         scripts=read_script_digests(campaign.scenarios, campaign.environment),

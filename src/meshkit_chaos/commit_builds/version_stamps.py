@@ -38,6 +38,13 @@ def find_edited_files(root: Path, *, tag: str, commit: str, rewritten: Collectio
     }
 
 
+def may_be_stamped(file: Path, tree: str) -> bool:
+    """Return whether every line in which a file differs from a tree may be a stamp of any version."""
+    diff = git_output(file.parent, "--literal-pathspecs", "diff-index", "--unified=0", "--text", tree, "--", file.name)
+    changed = re.findall(r"\n[+-](.*\S)", diff.partition("\n@@ ")[2])
+    return is_stamp_file(file.name) or all(_STAMP_NAME.search(line) for line in changed)
+
+
 def is_stamp_file(path: str) -> bool:
     """Return whether a file is named like a generated stamp, such as ``_version.py`` or ``BuildInfo.cs``."""
     return bool(re.fullmatch(r"(?i)[_.]*(git[_-]?)?(version|commit|revision|build)([_-]?info)?_*", Path(path).stem))

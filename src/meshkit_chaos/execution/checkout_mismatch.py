@@ -8,8 +8,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from meshkit_chaos.commit_builds.docker_contexts import is_excluded, list_copy_sources, matches_path
-from meshkit_chaos.commit_builds.outside_inputs import read_small_text
+from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, read_small_text
 from meshkit_chaos.commit_builds.untracked_files import list_untracked
+from meshkit_chaos.commit_builds.version_stamps import may_be_stamped
 from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.native_builds import read_build_report
@@ -57,6 +58,32 @@ def has_uncommitted_sources(environment: EnvironmentDescription, commit: str) ->
     return is_edited or bool(files)
 
 
+def find_edited_sources(environment: EnvironmentDescription, commit: str) -> tuple[str, ...]:
+    """Return the members' tracked source files that were edited since ``commit``, except documentation and version stamps.
+
+    The test's own files are left out, because the gate has other rules for them.
+    """
+    if not (tree := tree_hash(commit, Path())):
+        return ()
+    folder, sources = Path(environment.path).parent.resolve(), [path.resolve() for path in _source_paths(environment)]
+    project = _find_project_sources(environment)
+    copied = {file.resolve() for file in (*project.dockerfiles, *_find_uncommitted_image_sources(project, tree))}
+    root = Path(git_output(Path(), "rev-parse", "--show-toplevel")).resolve()
+    has_own_folder = any(path.resolve() in folder.parents for path in (*sources, *project.contexts))
+
+    def is_test_file(file: Path) -> bool:
+        return file.parent == folder and file not in sources and (has_own_folder or file.suffix in (".yaml", ".yml"))
+
+    names = git_output(root, "--no-optional-locks", "diff", "--name-only", "--diff-filter=M", "-z", tree, "--").split("\0")[:-1]
+    files = {name: root / name for name in names if not NOT_READ.fullmatch(name)}
+    return tuple(
+        name
+        for name, file in files.items()
+        if (file in copied or any(map(file.is_relative_to, sources))) and not is_test_file(file)
+        if not may_be_stamped(file, tree)
+    )
+
+
 def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str) -> bool:
     """Return whether the members run or read files that differ between the checkout and a tree."""
     if named_files_digest(environment, head) != named_files_digest(environment, tree):
@@ -80,6 +107,10 @@ def _find_uncommitted_container_files(environment: EnvironmentDescription, tree:
     for mount in filter(Path.is_dir, project.member_mounts):
         if git_output(mount, "ls-files"):  # otherwise it holds data
             yield from (mount / path for path in _list_uncommitted(mount, tree))
+    yield from _find_uncommitted_image_sources(project, tree)
+
+
+def _find_uncommitted_image_sources(project: ProjectSources, tree: str) -> Iterator[Path]:
     copied = {source for file in project.dockerfiles for source in list_copy_sources(read_small_text(file))} or {"."}
     for context in set(project.contexts) if project.built_members else ():
         ignore_rules = read_small_text(context / ".dockerignore")

@@ -21,7 +21,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.shared_template_variables import merged_vars
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
-from meshkit_chaos.execution.checkout_mismatch import find_other_checkout, has_uncommitted_sources
+from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_other_checkout, has_uncommitted_sources
 from meshkit_chaos.execution.environment_lease_holder import HeldLease
 from meshkit_chaos.execution.environment_per_run import (
     DeployedRunTarget,
@@ -161,6 +161,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                 shard = (f"shard:{options.shard}",) if options.shard else ()
                 commit = options.subject.get("commit", "")
                 checkout = find_other_checkout(run_target.description, commit, target.built)
+                uncommitted = not checkout and has_uncommitted_sources(run_target.description, commit)
                 campaign = replace(
                     new_campaign(
                         run_target,
@@ -179,7 +180,8 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     tree=tree_hash(commit, Path()),
                     named_files=named_files_digest(run_target.description, commit),
                     checkout=checkout,
-                    uncommitted=not checkout and has_uncommitted_sources(run_target.description, commit),
+                    uncommitted=uncommitted,
+                    edited=find_edited_sources(run_target.description, commit) if uncommitted else (),
                     environment_file=portable_path(run_target.description.path),
                     control=options.control,
                     moment=options.moment,

@@ -34,14 +34,15 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
 
     Other differences from the build's environment file are added as remarks for the decision.
     """
-    if policy.match != "commit" or (files := evidence.files) is None:
+    if policy.match != "commit":
+        return evidence
+    evidence = _without_uncommitted_edits(evidence)
+    if (files := evidence.files) is None:
         return evidence
     tooling = (overrides_file, policy.path.partition(" at ")[0], PROJECT_FILE, *(one.file for one in files.defined))
     evidence = _without_other_checkouts(evidence, sources, ignored={Path(path).name for path in tooling})
     notes: dict[str, list[str]] = {}
     for name, results in evidence.tested.items():
-        if any(one.verdict == "pass" and one.context.uncommitted for one in results):  # release jobs may stamp a version
-            notes.setdefault("uncommitted source files, so a pass may not hold for the commit itself", []).append(name)
         samples = {_settings_key(one): one for one in reversed(results) if one.runs}
         for key, sample in samples.items():
             if (run := _compare_settings(evidence, sources, sample, listed=policy.environments.paths)) is None:
@@ -60,11 +61,25 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
                 other_file = () if is_listed else _describe_other_file(evidence, sources, sample, run.own)
                 for difference in (*run.describe_differences(), *other_file, *_describe_unverified_build(sample, run.own)):
                     notes.setdefault(difference, []).append(name)
+    remarks = (f"{format_list(dict.fromkeys(names))} ran with {how}" for how, names in notes.items())
     return structs.replace(
         evidence,
-        other_settings=tuple(f"{format_list(dict.fromkeys(names))} ran with {how}" for how, names in notes.items()),
+        other_settings=(*evidence.other_settings, *remarks),
         foreign_environments=frozenset(_foreign_environment_paths(evidence, sources, chain(*evidence.trail.values()))),
     )
+
+
+def _without_uncommitted_edits(evidence: Evidence) -> Evidence:
+    """Remove the passes that ran edited source. Other uncommitted files get a remark, because release jobs stamp a version."""
+    for name, results in evidence.tested.items():
+        if edited := tuple(one for one in results if one.verdict == "pass" and one.context.edited):
+            used = f"uncommitted edits of {format_list(map(repr, edited[0].context.edited))}"
+            evidence = disown_results(evidence, name, edited, used=used)
+    passes = ((name, one) for name, results in evidence.tested.items() for one in results if one.verdict == "pass")
+    if names := format_list(dict.fromkeys(name for name, one in passes if one.context.uncommitted)):
+        remark = f"{names} ran with uncommitted source files, so a pass may not hold for the commit itself"
+        return structs.replace(evidence, other_settings=(*evidence.other_settings, remark))
+    return evidence
 
 
 def _without_other_checkouts(evidence: Evidence, sources: ScenarioSources, *, ignored: set[str]) -> Evidence:

@@ -201,7 +201,7 @@ def _decide_for_tested_binaries(
         )
     of_digests = gate.decide(history, history, structs.replace(policy, match="digest"), build, now, overrides)
     if not of_digests.open or not of_commit.accepted:
-        return of_digests
+        return structs.replace(of_digests, notes=tuple(dict.fromkeys((*of_commit.notes, *of_digests.notes))))
     # Every override that either check needed is reported, and counts as a renewal.
     uses = zip(of_commit.overrides, of_digests.overrides, strict=True)
     return structs.replace(

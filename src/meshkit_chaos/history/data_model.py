@@ -111,6 +111,8 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The commit whose binaries or files were deployed, if that is known to differ from the result's label."""
     uncommitted: bool = False
     """Whether members may have got source files that are not in the labelled commit."""
+    edited: tuple[str, ...] = ()
+    """Those of these files that are tracked, and differ in more than version stamps."""
 
     def seen_from(self, directory: str) -> RunContext:
         """Return these ``run`` command-line options with their paths relative to another directory of the repository."""

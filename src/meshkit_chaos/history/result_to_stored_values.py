@@ -108,6 +108,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         named_files=started.named_files,
         checkout=started.checkout,
         uncommitted=started.uncommitted,
+        edited=started.edited,
         directory=started.directory,
         default_environment=started.environment_file if started.directory and "--env" not in options else "",
         shard=next((one.removeprefix("shard:") for one in started.selection if one.startswith("shard:")), ""),
