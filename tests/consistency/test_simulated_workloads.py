@@ -509,6 +509,24 @@ def test_a_missing_recovery_is_not_reported_as_an_anomaly(other_objectives, fail
     assert "never had not recovered" in failure
 
 
+@pytest.mark.parametrize("lost", [0, 3])
+def test_members_that_disagree_do_not_hide_the_values_that_none_of_them_has(monkeypatch, lost):
+    """Each member lacks another value too, so they never agree."""
+    apply = WorkloadStore.apply
+
+    def answer_with_gaps(store, model, member, request, behaviour):
+        reply = apply(store, model, member, request, behaviour)
+        if request.f != "read":
+            return reply
+        return Reply("ok", value=[one for index, one in enumerate(sorted(reply.value)[lost:]) if index != int(member[-1])])
+
+    monkeypatch.setattr(WorkloadStore, "apply", answer_with_gaps)
+    write_scenarios({"consistent": "data"}, workload=make_workload("set"))
+    finding = simulate("")["consistent-data"]
+    assert finding.verdict == "inconclusive"
+    assert re.findall(r"(\d+) acknowledged writes may be lost", finding.sentence) == [str(lost)] * bool(lost)
+
+
 @pytest.mark.parametrize("kind", ["set", "log", "stream"])
 @pytest.mark.parametrize("deposed", [0, 2])
 @pytest.mark.parametrize(

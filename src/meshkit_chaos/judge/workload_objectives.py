@@ -105,6 +105,8 @@ def _check_workload(record: Record, workload: Workload, operations: Sequence[Ope
     result = check_history(operations, workload.model)
     ends = [event for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name]
     disagreement = next((event.disagreement for event in ends), "")
+    if disagreement and workload.model == "set" and (missing := _count_values_on_no_member(operations)):
+        disagreement += f"; {format_count(missing, 'acknowledged write')} may be lost, because no member returned them"
     # An early answer may lack values that are only late, and one member's data is not the system's. A drain is exempt, because
     # it is recorded only once it is final.
     has_early_answers = workload.model == "set" or "dequeue" in workload.operations
@@ -121,6 +123,14 @@ def _check_workload(record: Record, workload: Workload, operations: Sequence[Ope
     doubt = _find_unreadable_values(record, workload) or result.doubt or _find_missed_faults(record, workload, operations)
     doubt = doubt or _find_silent_members(record, operations) or _find_untested_guarantee(workload, operations, result)
     return structs.replace(result, doubt=doubt)
+
+
+def _count_values_on_no_member(operations: Sequence[Operation]) -> int:
+    """Count the acknowledged values of a set that no read of their key returned."""
+    reads = [one for one in operations if (one.f, one.outcome) == ("read", "ok")]
+    keys, seen = {one.key for one in reads}, {(one.key, hashable(value)) for one in reads for value in one.value or ()}
+    added = (one for one in operations if (one.f, one.outcome) == ("add", "ok") and one.key in keys)
+    return sum((one.key, hashable(one.value)) not in seen for one in added)
 
 
 def _find_unreadable_values(record: Record, workload: Workload) -> str:
