@@ -8,6 +8,7 @@ import pytest
 from gate_commands import record
 
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 
 pytestmark = pytest.mark.slow
 ENVIRONMENT = """\
@@ -109,3 +110,29 @@ def test_a_pass_with_uncommitted_edits_does_not_count(team, gate, capsys, file, 
         assert not gate(commit)["open"]
         assert record(RUN + commit) == 0
         assert gate(commit)["open"]
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("flag", ["--skip-worktree", "--assume-unchanged"])
+def test_an_edit_that_git_hides_does_not_count_either(team, gate, flag):
+    """The flag alone, and a flagged file that is absent as in a sparse checkout, are no edit."""
+    write_project(broken="conf")
+    commit = team.push()
+    team.git("update-index", flag, "conf/main.sh", "app/main.sh", "big.yaml")
+    Path("big.yaml").unlink()
+    Path("conf/main.sh").write_text("")
+    assert list_hidden_edits(Path()) == ["conf/main.sh"]
+    assert record(RUN + commit) == 0
+    decision = gate(commit)
+    assert (decision["open"], "uncommitted edits of 'conf/main.sh'" in str(decision)) == (False, True)
+
+
+@pytest.mark.nightly
+def test_a_failure_with_uncommitted_edits_names_them(team, gate):
+    """It still blocks, but the reader must not look for the bug in the commit."""
+    write_project(broken="")
+    commit = team.push()
+    write_project(broken="conf")
+    assert record(RUN + commit) == 1
+    decision = gate(commit)
+    assert (decision["open"], "failed with uncommitted edits of 'conf/main.sh'" in str(decision)) == (False, True)

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.commit_builds.commit_range import Commit, CommitRange
+from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.git import GitUnavailable, call_git, safe_directory_hint, without_password
 from meshkit_chaos.logs import logger
@@ -194,7 +195,7 @@ class SourceRepository:
     def uncommitted_paths(self) -> list[str]:
         """Return the tracked files that differ from the commit that is checked out."""
         rows = self._git_output("--no-optional-locks", "status", "--porcelain", "-z", "--no-renames", "--untracked-files=no")
-        return [row[3:] for row in rows.split("\0")[:-1]]
+        return sorted({*(row[3:] for row in rows.split("\0")[:-1]), *list_hidden_edits(self.root)})
 
     def merge_base(self, first: Commit, second: Commit) -> str:
         """Return the id of the common ancestor of two commits. Raise UsageError if they have none."""

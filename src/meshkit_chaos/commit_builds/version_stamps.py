@@ -7,6 +7,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.git import git_output
 
 _STAMP_NAME: Final = re.compile(r"(?i)version|commit|revision|buil[dt]|release|sha|tag")
@@ -33,16 +34,16 @@ def find_edited_files(root: Path, *, tag: str, commit: str, rewritten: Collectio
     def is_stamp(path: str, lines: list[str]) -> bool:
         return bool(lines) and all(value.search(line) and _STAMP_NAME.search(f"{Path(path).name} {line}") for line in lines)
 
-    return {
+    return set(list_hidden_edits(root)) | {
         path for (path, span), lines in read_edits(root).items() if (path, span) not in rewritten and not is_stamp(path, lines)
     }
 
 
 def may_be_stamped(file: Path, tree: str) -> bool:
-    """Return whether every line in which a file differs from a tree may be a stamp of any version."""
+    """Return whether every line in which a file differs from a tree may be a stamp. An edit that git hides is no stamp."""
     diff = git_output(file.parent, "--literal-pathspecs", "diff-index", "--unified=0", "--text", tree, "--", file.name)
     changed = re.findall(r"\n[+-](.*\S)", diff.partition("\n@@ ")[2])
-    return is_stamp_file(file.name) or all(_STAMP_NAME.search(line) for line in changed)
+    return is_stamp_file(file.name) or (bool(diff) and all(_STAMP_NAME.search(line) for line in changed))
 
 
 def is_stamp_file(path: str) -> bool:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from meshkit_chaos.commit_builds.docker_contexts import is_excluded, list_copy_sources, matches_path
+from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, read_small_text
 from meshkit_chaos.commit_builds.untracked_files import list_untracked
 from meshkit_chaos.commit_builds.version_stamps import may_be_stamped
@@ -48,7 +49,8 @@ def has_uncommitted_sources(environment: EnvironmentDescription, commit: str) ->
     if not (tree := tree_hash(commit, Path())):
         return False
     paths = _source_paths(environment)
-    if is_edited := _has_changes(paths, tree) or any(map(list_untracked, filter(Path.is_dir, paths))):
+    is_edited = _has_changes(paths, tree) or any(map(_has_hidden_edits, paths))
+    if is_edited := is_edited or any(map(list_untracked, filter(Path.is_dir, paths))):
         logger.warning(f"warning: this run is labelled commit={commit}, but its `binaries` have uncommitted changes")
     if files := sorted(set(_find_uncommitted_container_files(environment, tree))):
         logger.warning(
@@ -75,7 +77,7 @@ def find_edited_sources(environment: EnvironmentDescription, commit: str) -> tup
         return file.parent == folder and file not in sources and (has_own_folder or file.suffix in (".yaml", ".yml"))
 
     names = git_output(root, "--no-optional-locks", "diff", "--name-only", "--diff-filter=M", "-z", tree, "--").split("\0")[:-1]
-    files = {name: root / name for name in names if not NOT_READ.fullmatch(name)}
+    files = {name: root / name for name in sorted({*names, *list_hidden_edits(root)}) if not NOT_READ.fullmatch(name)}
     return tuple(
         name
         for name, file in files.items()
@@ -104,6 +106,7 @@ def _find_uncommitted_container_files(environment: EnvironmentDescription, tree:
     """Yield the mounts and image sources that differ from a tree. Docker copies a file even if git ignores it."""
     project = _find_project_sources(environment)
     yield from (path for path in (*project.dockerfiles, *project.member_mounts) if _has_changes([path], tree))
+    yield from filter(_has_hidden_edits, filter(Path.is_file, (*project.dockerfiles, *project.member_mounts)))
     for mount in filter(Path.is_dir, project.member_mounts):
         if git_output(mount, "ls-files"):  # otherwise it holds data
             yield from (mount / path for path in _list_uncommitted(mount, tree))
@@ -123,7 +126,7 @@ def _list_uncommitted(directory: Path, tree: str) -> list[Path]:
     """Return the edited, untracked and ignored paths in a directory, relative to it."""
     edited = git_output(directory, "diff", "--name-only", "--relative", "-z", tree, "--").split("\0")[:-1]
     ignored = (path.relative_to(directory) for path in find_ignored_paths(directory))
-    return [*map(Path, edited), *list_untracked(directory), *ignored]
+    return [*map(Path, (*edited, *list_hidden_edits(directory))), *list_untracked(directory), *ignored]
 
 
 def _source_paths(environment: EnvironmentDescription) -> list[Path]:
@@ -136,3 +139,7 @@ def _source_paths(environment: EnvironmentDescription) -> list[Path]:
 def _has_changes(paths: Iterable[Path], tree: str) -> bool:
     """Return whether tracked files differ from a tree. Each path has its own query, because one may be outside the checkout."""
     return any(run_git(Path(), "diff", "--quiet", tree, "--", f":(literal){path.resolve()}").returncode == 1 for path in paths)
+
+
+def _has_hidden_edits(path: Path) -> bool:
+    return bool(list_hidden_edits(path)) if path.is_dir() else path.name in list_hidden_edits(path.parent)

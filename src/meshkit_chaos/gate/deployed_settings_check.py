@@ -70,9 +70,9 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
 
 
 def _without_uncommitted_edits(evidence: Evidence) -> Evidence:
-    """Remove the passes that ran edited source. Other uncommitted files get a remark, because release jobs stamp a version."""
+    """Disown the results of edited source. Other uncommitted files get a remark, because release jobs stamp a version."""
     for name, results in evidence.tested.items():
-        if edited := tuple(one for one in results if one.verdict == "pass" and one.context.edited):
+        if edited := tuple(one for one in results if one.verdict in ("pass", "fail") and one.context.edited):
             used = f"uncommitted edits of {format_list(map(repr, edited[0].context.edited))}"
             evidence = disown_results(evidence, name, edited, used=used)
     passes = ((name, one) for name, results in evidence.tested.items() for one in results if one.verdict == "pass")
