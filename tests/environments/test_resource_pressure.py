@@ -76,7 +76,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[[str, Condi
                 await environment.close()
 
         asyncio.run(whole())
-        groups = [path for path in Path("/sys/fs/cgroup").glob("**/meshkit-chaos-*") if environment.marker in path.name]
+        groups = [Path(path) for path, _, _ in os.walk("/sys/fs/cgroup") if environment.marker in Path(path).name]
         assert groups == []
         assert environment.marker not in Path("/proc/self/mountinfo").read_text(encoding="utf-8")
 

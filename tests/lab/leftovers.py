@@ -6,6 +6,7 @@ its sandbox directory or the tool's device name. The other counts are printed bu
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 from collections.abc import Iterator, Mapping
@@ -36,7 +37,7 @@ class MachineSnapshot:
                 "mounts": frozenset(_lines(_PROC / "self" / "mountinfo")),
                 "shared memory": frozenset(file.name for file in Path("/dev/shm").iterdir()),  # semaphores, too
                 "loop devices": frozenset(_loops()),
-                "cgroups": frozenset(str(path) for path in _CGROUPS.rglob("*") if path.is_dir()),
+                "cgroups": frozenset(path for path, _, _ in os.walk(_CGROUPS)),  # rglob fails if another test removes one
             }
         )
 
