@@ -16,7 +16,7 @@ from rich.console import Console
 
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, InvocationVerdict
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict
 from meshkit_chaos.report import event_descriptions
 from meshkit_chaos.report.console import ProgressFormatter, format_verdict_table
 from meshkit_chaos.report.live_progress_state import Progress, advance_clock, apply_entry
@@ -92,10 +92,7 @@ def test_failures_are_shown_with_a_hint(golden) -> None:
     assert find_run_hint(structs.replace(failing, findings=(first, second))) == golden
     busy = structs.replace(second, id=MACHINE_RESOURCES_ID, sentence="the machine was busy", hint="run again")
     assert find_run_hint(structs.replace(failing, findings=(second, busy))) == golden
-    workload = structs.replace(
-        second, history=HistoryFacts(operations=1, acknowledged=1, anomalies={}, lost_for=None, may_lose=0, witness=())
-    )
-    assert find_run_hint(structs.replace(failing, findings=(workload, busy))).startswith(second.hint)
+    assert find_run_hint(structs.replace(failing, findings=(first, busy))) == f"{busy.sentence}: {busy.hint}"
     assert find_run_hint(build.passing_run().verdict) == ""
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Final
 
 from msgspec import structs
 
@@ -22,8 +21,6 @@ from meshkit_chaos.plan import step_of
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record
 from meshkit_chaos.slo import Indicator, Objective
 from meshkit_chaos.text_formatting import format_list
-
-WAIT_LONGER: Final = "longer than the objective's limit"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,7 +52,7 @@ def account_for_later_upgrades(
                 f"it is not known whether {indicator.name} recovers from {node}: it was still bad when {following} began, "
                 "which may have ended the outage"
             )
-            hint = f"make the `wait` or `pause` after {node} {WAIT_LONGER}"
+            hint = f"make the `wait` or `pause` after {node} longer than the objective's limit"
             return structs.replace(result, verdict="inconclusive", sentence=sentence, hint=hint, measured=None, share=None)
     if not bad:
         return result

@@ -14,7 +14,6 @@ from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
 from meshkit_chaos.judge.final_environment_state import REPAIR_HINT, TORN_DOWN_HINT
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.recovery_objectives import HOLD_LONGER
-from meshkit_chaos.judge.unfinished_upgrade_recoveries import WAIT_LONGER
 from meshkit_chaos.judge.verdict_and_finding_types import (
     EnvironmentName,
     Finding,
@@ -39,7 +38,7 @@ VERDICT_LABELS: Final[dict[VerdictName, str]] = {
 VERDICT_SYMBOLS: Final[dict[VerdictName, str]] = {"pass": "✓", "fail": "✗", "inconclusive": "?", "invalid": "!", "not-run": "–"}
 VERDICT_MEANINGS: Final[dict[VerdictName, str]] = {
     "pass": "every objective that counts was measured and met",
-    "fail": "an objective was missed",
+    "fail": "an objective was missed, or a member could not start again",
     "inconclusive": "the measurements are incomplete, or too close to a limit to decide",
     "invalid": "the experiment did not work as planned, so it shows nothing about the system",
     "not-run": "never started",
@@ -89,11 +88,11 @@ def was_simulated(invocation: InvocationVerdict) -> bool:
 
 
 def describe_exit_code(invocation: InvocationVerdict) -> str:
-    """Return an invocation's exit code with an explanation, such as "exit 1: an objective was missed"."""
+    """Return an invocation's exit code with an explanation, such as "exit 1: a scenario failed"."""
     advice = REPAIR_HINT if needs_repair(invocation.runs) else "run `meshkit-chaos recover --wait 5m` first"
     meanings = {
         0: "exit 0: every scenario passed",
-        1: "exit 1: an objective was missed",
+        1: "exit 1: a scenario failed",
         2: "exit 2: not a pass, because evidence is missing or invalid",
         3: f"exit 3: the environment was left dirty; {advice}"
         if not was_torn_down(invocation.runs)
@@ -158,21 +157,17 @@ def limit_usage(finding: Finding) -> float:
 
 
 def find_run_hint(verdict: Verdict) -> str:
-    """Return the first troubleshooting hint for a run that did not pass, or "".
+    """Return the first troubleshooting hint for a run that did not pass, followed by any hint about an overloaded host.
 
-    The hint about an overloaded host comes first, because it may explain the others. Only a workload's hint precedes it,
-    because it quotes the members' errors. A hint from any finding but the main one is prefixed with that finding's sentence.
+    A hint from any finding but the main one is prefixed with that finding's sentence.
     """
     findings = _deciding_findings(verdict) if verdict.verdict != "pass" else []
-    for finding in sorted(findings, key=lambda finding: finding.id != MACHINE_RESOURCES_ID):
-        hint = finding.hint.partition(FAULT_FREE_HINT)[0].rstrip("; ")
-        if finding.id == MACHINE_RESOURCES_ID and (other := next((one for one in findings if one.history and one.hint), None)):
-            return f"{other.hint}; also, {finding.sentence}: {hint}"
-        if finding.id == MACHINE_RESOURCES_ID and findings[0].hint.endswith(WAIT_LONGER):
-            hint = f"{hint}; or {findings[0].hint}"
-        if hint:
-            return hint if finding is findings[0] else f"{finding.sentence}: {hint}"
-    return ""
+    hints: dict[bool, str] = {}
+    for finding in findings:
+        if hint := finding.hint.partition(FAULT_FREE_HINT)[0].rstrip("; "):
+            text = hint if finding is findings[0] else f"{finding.sentence}: {hint}"
+            hints.setdefault(finding.id == MACHINE_RESOURCES_ID, text)
+    return "; also, ".join(hints[is_about_load] for is_about_load in sorted(hints))
 
 
 def explain_run_verdict(verdict: Verdict) -> str:
