@@ -424,8 +424,9 @@ def test_virtual_environment_of_the_checkout_runs_every_commit(project: MadeUpRe
     venv.create(".venv", symlinks=True)
     project.edit("Use it", "chaos/mesh.yaml", "python3", '"${environment.dir}/../.venv/bin/python"')
     project.commit("Change", {RULES: "RECOVERS = 1", ".gitignore": ".venv/"})
-    result = project.result("compare", "HEAD~1", "HEAD", *FILE, "--runs=1", code=2)
-    assert "not compared" not in str(result["notes"])
+    output, progress = project.tool("compare", "HEAD~1", "HEAD", *FILE, "--runs=1", "--format=json", code=2)
+    assert "not compared" not in str(json.loads(output)["notes"])
+    assert "the comparison cannot show that the builds are equally fast" in progress
     assert sum("deploy.done" in one.read_text() for one in Path("chaos-compare").rglob("journal.jsonl")) == 2
     assert Path(".venv/bin/python").exists()
 
