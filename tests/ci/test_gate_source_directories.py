@@ -86,19 +86,24 @@ def test_a_failure_follows_both_directories_to_another_commit(team, gate, tmp_pa
                 ("conf/main.sh", "VERSION=1.5\n", True),
                 ("app/_version.py", "'1.5'\n", True),
                 ("app/README.md", "More\n", True),
-                ("app/generated.sh", "true\n", True),
+                ("app/scratch.sh", "true\n", True),
+                ("app/helper.log", "true\n", True),
+                ("app/helper.sh", "true\n", False),
+                ("app/plugins/first.sh", "true\n", False),
+                ("app/_version.py", None, False),
             ]
         ),
     ],
 )
 def test_a_pass_with_uncommitted_edits_does_not_count(team, gate, capsys, file, text, counts):
-    """A version stamp or a new file only gets a note, because release jobs write those."""
+    """A version stamp or a file that nothing loads only gets a note, because release jobs write those."""
     write_project(broken="")
-    Path("app/main.sh").write_text(f": old\n{MAIN}")
+    Path("app/main.sh").write_text(f": helper plugins\n{MAIN}")
     for name in ("app/_version.py", "app/README.md"):
         Path(name).write_text("'dev'\n")
     commit = team.push()
-    Path(file).write_text(text)
+    Path(file).parent.mkdir(exist_ok=True)
+    Path(file).unlink() if text is None else Path(file).write_text(text)
     assert record(RUN + commit) == 0
     assert "have uncommitted changes" in capsys.readouterr().err
     team.git("checkout", "--quiet", ".")
@@ -107,9 +112,12 @@ def test_a_pass_with_uncommitted_edits_does_not_count(team, gate, capsys, file, 
         run(["gate", "check", f"--subject=commit={commit}", *options])
         assert expected in " ".join(capsys.readouterr().out.split())
     if not counts:
-        assert not gate(commit)["open"]
+        decision = gate(commit)
+        assert (decision["open"], [item.get("last_good") for item in decision["items"]]) == (False, [None])
+        team.git("clean", "--quiet", "-fd", "app")
         assert record(RUN + commit) == 0
-        assert gate(commit)["open"]
+        decision = gate(commit)
+        assert (decision["open"], "besides this result, a passing run does not count" in str(decision)) == (True, True)
 
 
 @pytest.mark.nightly

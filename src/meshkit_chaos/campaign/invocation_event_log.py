@@ -51,7 +51,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``named_files``: a digest of the files in ``tree`` that the members' settings name.
     ``checkout``: the commit whose binaries or files were deployed, if that is known to differ from the subject's.
     ``uncommitted``: members may have got source files that are not in the subject's commit.
-    ``edited``: those of them that are tracked, and differ in more than version stamps.
+    ``edited``: those of them that look like source code, and differ in more than version stamps.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
 

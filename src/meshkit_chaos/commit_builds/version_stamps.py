@@ -12,6 +12,16 @@ from meshkit_chaos.git import git_output
 
 _STAMP_NAME: Final = re.compile(r"(?i)version|commit|revision|buil[dt]|release|sha|tag")
 _DATE: Final = r"\d{4}-\d\d-\d\d"
+_STAMP_VALUE: Final = rf"v?\d+(\.|, ?)\d+|{_DATE}|[0-9a-f]{{7,40}}\b"
+_BARE_STAMP: Final = re.compile(rf"""["']?(({_STAMP_VALUE})\S*|\d+)""")
+_STAMP_SETTING: Final = re.compile(
+    r"""(?ix) (version|commit|revision|buil[dt]|release|sha|tag)
+    ([_.-]?(info|id|hash|number|date|time|timestamp|at|string|prefix))?
+    _*["']? (:?\ (&?str|[sS]tring))? (\ *(:?=(?!=)|[:(])\ *|>|\ +) [("']*"""
+)
+_FORMAT_VERSION: Final = re.compile(
+    r"(?i)(protocol|proto|wire|schema|format|api|storage|log|wal|snapshot|min|max)[_. -]?version"
+)
 
 
 def read_edits(root: Path) -> dict[tuple[str, str], list[str]]:
@@ -39,11 +49,28 @@ def find_edited_files(root: Path, *, tag: str, commit: str, rewritten: Collectio
     }
 
 
-def may_be_stamped(file: Path, tree: str) -> bool:
-    """Return whether every line in which a file differs from a tree may be a stamp. An edit that git hides is no stamp."""
-    diff = git_output(file.parent, "--literal-pathspecs", "diff-index", "--unified=0", "--text", tree, "--", file.name)
-    changed = re.findall(r"\n[+-](.*\S)", diff.partition("\n@@ ")[2])
-    return is_stamp_file(file.name) or (bool(diff) and all(_STAMP_NAME.search(line) for line in changed))
+def is_only_stamped(path: str, committed: str, current: str) -> bool:
+    """Return whether two texts of a file differ in nothing but stamps of any version, commit or date.
+
+    A file that is named like a stamp may be rewritten as a whole, if it gets such a stamp.
+    """
+    old, new = ([line.rstrip() for line in text.splitlines() if line.strip()] for text in (committed, current))
+    removed, added = set(old) - set(new), set(new) - set(old)
+    if is_stamp_file(path) and any(_BARE_STAMP.fullmatch(line) or _sets_new_stamp(line, committed) for line in added):
+        return True
+    has_same_rest = [line for line in old if line not in removed] == [line for line in new if line not in added]
+    replaces_stamps = len(removed) <= len(added) and all(_STAMP_SETTING.search(line) for line in removed)
+    return has_same_rest and replaces_stamps and all(_sets_new_stamp(line, committed) for line in added)
+
+
+def _sets_new_stamp(line: str, committed: str) -> bool:
+    """Return whether a line gives a name such as ``APP_VERSION`` a new value such as "1.5". A format's version is no stamp."""
+    for setting in () if _FORMAT_VERSION.search(line) else _STAMP_SETTING.finditer(line):
+        is_build_number = setting[0].lower().startswith("buil")
+        value = re.match(rf"({_STAMP_VALUE}{'|[0-9]' * is_build_number})[\w.+:-]*", line[setting.end() :])
+        if value and not re.search(rf"{re.escape(setting[0] + value[0])}(?![\w.+:-])", committed):
+            return True
+    return False
 
 
 def is_stamp_file(path: str) -> bool:

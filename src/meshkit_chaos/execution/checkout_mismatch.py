@@ -10,14 +10,14 @@ from pathlib import Path
 from meshkit_chaos.commit_builds.docker_contexts import is_excluded, list_copy_sources, matches_path
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, read_small_text
-from meshkit_chaos.commit_builds.untracked_files import list_untracked
-from meshkit_chaos.commit_builds.version_stamps import may_be_stamped
+from meshkit_chaos.commit_builds.untracked_files import list_untracked, select_referenced_code
+from meshkit_chaos.commit_builds.version_stamps import is_only_stamped
 from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.native_builds import read_build_report
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
 from meshkit_chaos.gate.system_inputs import named_files_digest
-from meshkit_chaos.git import git_output, run_git
+from meshkit_chaos.git import git_output, read_committed_file, run_git
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.directory_content import find_ignored_paths
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
@@ -61,7 +61,7 @@ def has_uncommitted_sources(environment: EnvironmentDescription, commit: str) ->
 
 
 def find_edited_sources(environment: EnvironmentDescription, commit: str) -> tuple[str, ...]:
-    """Return the members' tracked source files that were edited since ``commit``, except documentation and version stamps.
+    """Return the members' source files that were edited, added or deleted since ``commit``, except documentation and stamps.
 
     The test's own files are left out, because the gate has other rules for them.
     """
@@ -76,14 +76,24 @@ def find_edited_sources(environment: EnvironmentDescription, commit: str) -> tup
     def is_test_file(file: Path) -> bool:
         return file.parent == folder and file not in sources and (has_own_folder or file.suffix in (".yaml", ".yml"))
 
-    names = git_output(root, "--no-optional-locks", "diff", "--name-only", "--diff-filter=M", "-z", tree, "--").split("\0")[:-1]
-    files = {name: root / name for name in sorted({*names, *list_hidden_edits(root)}) if not NOT_READ.fullmatch(name)}
-    return tuple(
-        name
-        for name, file in files.items()
-        if (file in copied or any(map(file.is_relative_to, sources))) and not is_test_file(file)
-        if not may_be_stamped(file, tree)
-    )
+    def is_source(name: str) -> bool:
+        file = root / name
+        is_deployed_file = file in copied or any(map(file.is_relative_to, sources))
+        return is_deployed_file and not is_test_file(file) and not NOT_READ.fullmatch(name)
+
+    names = git_output(root, "--no-optional-locks", "diff", "--name-only", "--no-renames", "-z", tree, "--").split("\0")[:-1]
+    untracked = select_referenced_code(root, [str(file) for file in list_untracked(root) if is_source(str(file))], is_source)
+    changed = sorted({*filter(is_source, (*names, *list_hidden_edits(root))), *untracked})
+    return tuple(name for name in changed if not _is_only_stamped(root, name, tree))
+
+
+def _is_only_stamped(root: Path, name: str, tree: str) -> bool:
+    try:
+        current = (root / name).read_bytes()
+    except OSError:
+        return False
+    committed = read_committed_file(root, tree, name) or b""
+    return is_only_stamped(name, committed.decode("latin-1"), current.decode("latin-1"))
 
 
 def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str) -> bool:

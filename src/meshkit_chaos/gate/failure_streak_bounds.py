@@ -26,9 +26,16 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
     if failed is not None and code == "failed" and not cluster_of(failed):
         others = {*map(case.environment_of, case.own), *(one.path for one in case.listed)} - {case.environment_of(failed)}
         series = tuple(one for one in series if case.environment_of(one) not in others)
-    trail = _order_by_first_test([one for one in series if one in case.own or case.subject.may_descend_from(one)])
+    trail = _order_by_first_test([one for one in series if one in case.own or _tested_ancestor(case, one)])
     own = _scan_streak(case, code, [one for one in trail if one.subject.get("branch") == branch])
     return own if branch and own[1] is not None else _scan_streak(case, code, trail)
+
+
+def _tested_ancestor(case: RequiredScenario, result: PastScenario) -> bool:
+    """Return whether a result may show how an earlier commit behaves. One that ran other code than its label does not."""
+    if case.misplaced and case.subject.tested_by(result, "commit") and result.verdict == "pass":
+        return False
+    return not result.context.edited and case.subject.may_descend_from(result)
 
 
 def _order_by_first_test(results: Sequence[PastScenario]) -> list[PastScenario]:

@@ -134,7 +134,7 @@ def _with_result_details(
     Remarks on invalid or simulated runs are added too.
     """
     simulated = any(one.simulated for one in case.own)
-    ignored = [case.misplaced] if case.misplaced not in item.sentence else []
+    ignored = [f"{'besides this result, ' * bool(case.own)}{case.misplaced}"] if case.misplaced not in item.sentence else []
     return structs.replace(
         item,
         title=newest.title if newest else next((one.title for one in case.trail), ""),
@@ -238,7 +238,7 @@ def _check_pass_of_other_build(case: RequiredScenario) -> Item | None:
         return _wrong_class_item(case, case.misplaced, lacks_suffix=False)
     if case.misplaced:
         return _first_run_item(
-            case, "other-subject", case.misplaced, "run it in a checkout of this build, and import the results"
+            case, "other-subject", case.misplaced, "run it in a clean checkout of this build, and import the results"
         )
     if case.unpinned is None:
         return None
