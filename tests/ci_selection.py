@@ -227,7 +227,7 @@ def mark(items: Sequence[pytest.Item]) -> None:
             omitted = list(_cases_outside_sample(all_cases, SAMPLES[name]))
         elif name.startswith(ONE_CASE):
             omitted = [one for one in all_cases if one.get_closest_marker("slow") and not one.get_closest_marker("nightly")][1:]
-        elif name.startswith(TWO_CASES):
+        elif name.startswith(TWO_CASES) and "golden" not in getattr(all_cases[0], "fixturenames", ()):  # those stay quick
             omitted = list(_cases_outside_sample(all_cases, 2))
         else:
             continue
