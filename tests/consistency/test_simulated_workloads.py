@@ -509,22 +509,29 @@ def test_a_missing_recovery_is_not_reported_as_an_anomaly(other_objectives, fail
     assert "never had not recovered" in failure
 
 
-@pytest.mark.parametrize("lost", [0, 3])
-def test_members_that_disagree_do_not_hide_the_values_that_none_of_them_has(monkeypatch, lost):
-    """Each member lacks another value too, so they never agree."""
-    apply = WorkloadStore.apply
+@pytest.mark.parametrize(
+    ("lost", "trouble", "verdict"),
+    [(0, "", "inconclusive"), (3, "", "fail"), (3, "silent", "inconclusive"), (3, "late", "inconclusive")],
+)
+def test_members_that_disagree_do_not_hide_the_values_that_none_of_them_has(monkeypatch, lost, trouble, verdict):
+    """Each member lacks another value too, so they never agree. A silent member may have the values, or they may be late."""
+    apply, reads = WorkloadStore.apply, []
 
     def answer_with_gaps(store, model, member, request, behaviour):
         reply = apply(store, model, member, request, behaviour)
         if request.f != "read":
             return reply
-        return Reply("ok", value=[one for index, one in enumerate(sorted(reply.value)[lost:]) if index != int(member[-1])])
+        reads.append(member)
+        if trouble == "silent" and member == reads[0]:
+            return Reply("fail")
+        values = sorted(reply.value)[lost : 10 + reads.count(member) // 2 if trouble == "late" else None]
+        return Reply("ok", value=[one for index, one in enumerate(values) if index != int(member[-1])])
 
     monkeypatch.setattr(WorkloadStore, "apply", answer_with_gaps)
     write_scenarios({"consistent": "data"}, workload=make_workload("set"))
     finding = simulate("")["consistent-data"]
-    assert finding.verdict == "inconclusive"
-    assert re.findall(r"(\d+) acknowledged writes may be lost", finding.sentence) == [str(lost)] * bool(lost)
+    assert (finding.verdict, finding.history.anomalies) == (verdict, {"lost": lost} if verdict == "fail" else {})
+    assert ("may be lost" in finding.sentence) == bool(trouble)
 
 
 @pytest.mark.parametrize("kind", ["set", "log", "stream"])

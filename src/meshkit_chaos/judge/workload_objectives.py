@@ -12,6 +12,7 @@ from msgspec import structs
 from meshkit_chaos.consistency.jepsen_format import read_errors, read_history
 from meshkit_chaos.consistency.model_registry import MODELS, HistoryResult, check_history
 from meshkit_chaos.consistency.operations import NEVER, Anomaly, Operation, format_value, hashable
+from meshkit_chaos.judge.disputed_final_reads import find_shared_loss
 from meshkit_chaos.judge.upgrade_writes import describe_untested_version
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, VerdictName, WitnessOperation
 from meshkit_chaos.run_journal import events as ev
@@ -105,14 +106,14 @@ def _check_workload(record: Record, workload: Workload, operations: Sequence[Ope
     result = check_history(operations, workload.model)
     ends = [event for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name]
     disagreement = next((event.disagreement for event in ends), "")
-    if disagreement and workload.model == "set" and (missing := _count_values_on_no_member(operations)):
-        disagreement += f"; {format_count(missing, 'acknowledged write')} may be lost, because no member returned them"
+    lost, possible_loss = find_shared_loss(operations) if disagreement and workload.model == "set" else ((), "")
+    disagreement += possible_loss and f"; {possible_loss}"
     # An early answer may lack values that are only late, and one member's data is not the system's. A drain is exempt, because
     # it is recorded only once it is final.
     has_early_answers = workload.model == "set" or "dequeue" in workload.operations
     if disagreement or (has_early_answers and not any(event.final_read for event in ends)):
         others = tuple(one for one in result.anomalies if one.kind != "lost")
-        result = structs.replace(result, anomalies=others, emptied=False, doubt=disagreement or result.doubt)
+        result = structs.replace(result, anomalies=(*lost, *others), emptied=False, doubt=disagreement or result.doubt)
     if workload.command and any(EXTRA_OUTPUT in error for error in read_errors(record.histories[workload.name].splitlines())):
         return structs.replace(result, anomalies=(), doubt=f"{EXTRA_OUTPUT}, so the recorded outcomes cannot be trusted")
     reads = MODELS[workload.model].reads
@@ -123,14 +124,6 @@ def _check_workload(record: Record, workload: Workload, operations: Sequence[Ope
     doubt = _find_unreadable_values(record, workload) or result.doubt or _find_missed_faults(record, workload, operations)
     doubt = doubt or _find_silent_members(record, operations) or _find_untested_guarantee(workload, operations, result)
     return structs.replace(result, doubt=doubt)
-
-
-def _count_values_on_no_member(operations: Sequence[Operation]) -> int:
-    """Count the acknowledged values of a set that no read of their key returned."""
-    reads = [one for one in operations if (one.f, one.outcome) == ("read", "ok")]
-    keys, seen = {one.key for one in reads}, {(one.key, hashable(value)) for one in reads for value in one.value or ()}
-    added = (one for one in operations if (one.f, one.outcome) == ("add", "ok") and one.key in keys)
-    return sum((one.key, hashable(one.value)) not in seen for one in added)
 
 
 def _find_unreadable_values(record: Record, workload: Workload) -> str:
