@@ -41,6 +41,7 @@ def compare_runs(base: Runs, head: Runs) -> BuildDifference:
         ([NEVER_RECOVERED] * 12, FAST_RUNS, "pass", "fails less often: in 0 of 12 runs (base: 12"),
         (FAST_RUNS, [NEVER_RECOVERED, *FAST_RUNS[1:]], "inconclusive", "fails in 1 of 12 runs (base: 0); this may be chance"),
         (FAST_RUNS[:3], SLOW_RUNS[:3], "inconclusive", "too few runs to detect any difference"),
+        ([NEVER_RECOVERED] * 3, FAST_RUNS[:3], "inconclusive", "are needed; fails in 0 (base: 3)"),
         (
             FAST_RUNS,
             [None] * 12,

@@ -174,11 +174,12 @@ def _describe_no_difference(results: _ResultPairs, bound: float, level: float) -
     ``level``.
     """
     runs = f"{format_count(len(results), 'run')} of each build"
-    if not _signed_rank_cutoff(len(results), level):
-        return "undecided", f"too few runs to detect any difference: {runs}, and at least {_fewest_pairs(level)} are needed"
     base_failures, head_failures = sum(base.failed for base, _ in results), sum(head.failed for _, head in results)
     above = f" above {format_upper_bound(int(bound))}" if isfinite(bound) else ""
     failures = f"; fails in {head_failures} (base: {base_failures})" if base_failures else ""
+    if not _signed_rank_cutoff(len(results), level):
+        needed = f"at least {_fewest_pairs(level)} are needed"
+        return "undecided", f"too few runs to detect any difference: {runs}, and {needed}{failures}"
     return "same", f"no difference{above} was detected in {runs}{failures}"
 
 

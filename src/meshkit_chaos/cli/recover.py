@@ -16,7 +16,8 @@ from meshkit_chaos.execution.crashed_run_cleanup import RecoverCommandOptions, r
 from meshkit_chaos.input_files import load_environment_file
 
 _NOTHING_TO_RECOVER: Final = (
-    "no persistent environment needs recovery; to recover a run that deployed its own environment, pass its results directory"
+    "no persistent environment needs recovery; to recover a run that deployed its own environment, pass its --out "
+    "directory, or by default `chaos-results`"
 )
 
 
