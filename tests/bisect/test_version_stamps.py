@@ -20,11 +20,11 @@ from meshkit_chaos.commit_builds.version_stamps import is_only_stamped
         ("Info.cs", '[assembly: AssemblyVersion("0.0")]', '[assembly: AssemblyVersion("1.5")]'),
         ("main.go", 'var version string = "dev"', 'var version string = "v1.5.0"'),
         ("main.c", '#define VERSION "@VERSION@"', '#define VERSION "1.5"'),
-        ("VERSION", "dev", "1.5.0"),
         ("_version.py", "# A placeholder\nversion = None", "# Generated\nimport os\nversion = '1.5'"),
     ],
 )
 def test_stamps_are_recognised(path, before, after):
+    """A stamp has both the name and the value of one, in any language."""
     assert is_only_stamped(path, f"start\n{before}\nend\n", f"start\n{after}\nend\n")
 
 
@@ -44,8 +44,16 @@ def test_stamps_are_recognised(path, before, after):
         ("wire.py", "PROTOCOL_VERSION = 2", "PROTOCOL_VERSION = 1"),
         ("wire.py", 'WIRE_VERSION = "2.0"', 'WIRE_VERSION = "1.0"'),
         ("version.py", 'VERSION = "1.5"\nPROTOCOL = 2', 'VERSION = "1.5"\nPROTOCOL = 1'),
+        ("version.py", 'VERSION = "1.4"\nPROTOCOL = 2', 'VERSION = "1.5"\nPROTOCOL = 1'),
         ("commit.py", "pass", "os.fsync(log)"),
     ],
 )
 def test_edits_are_no_stamps_although_they_have_similar_words(path, before, after):
+    """These change what the program does."""
     assert not is_only_stamped(path, f"start\n{before}\nend\n", f"start\n{after}\nend\n")
+
+
+@pytest.mark.parametrize(("path", "is_stamp"), [("VERSION", True), ("src/commit.txt", True), ("timeout.txt", False)])
+def test_a_bare_value_is_a_stamp_if_its_file_is_named_like_one(path, is_stamp):
+    """The file's name takes the place of the setting's."""
+    assert is_only_stamped(path, "dev\n", "1.5\n") == is_stamp

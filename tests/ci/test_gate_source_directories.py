@@ -9,6 +9,8 @@ from gate_commands import record
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
+from meshkit_chaos.execution.checkout_mismatch import find_edited_sources
+from meshkit_chaos.input_files import load_environment_file
 
 pytestmark = pytest.mark.slow
 ENVIRONMENT = """\
@@ -86,7 +88,8 @@ def test_a_failure_follows_both_directories_to_another_commit(team, gate, tmp_pa
                 ("conf/main.sh", "VERSION=1.5\n", True),
                 ("app/_version.py", "'1.5'\n", True),
                 ("app/README.md", "More\n", True),
-                ("app/scratch.sh", "true\n", True),
+                ("app/main.sh.orig", "true\n", True),
+                ("conf/found-by-pattern.json", "{}", False),
                 ("app/helper.log", "true\n", True),
                 ("app/helper.sh", "true\n", False),
                 ("app/plugins/first.sh", "true\n", False),
@@ -96,9 +99,9 @@ def test_a_failure_follows_both_directories_to_another_commit(team, gate, tmp_pa
     ],
 )
 def test_a_pass_with_uncommitted_edits_does_not_count(team, gate, capsys, file, text, counts):
-    """A version stamp or a file that nothing loads only gets a note, because release jobs write those."""
+    """A version stamp or a log only gets a note, because release jobs write those."""
     write_project(broken="")
-    Path("app/main.sh").write_text(f": helper plugins\n{MAIN}")
+    Path("app/main.sh").write_text(f": old\n{MAIN}")
     for name in ("app/_version.py", "app/README.md"):
         Path(name).write_text("'dev'\n")
     commit = team.push()
@@ -107,14 +110,14 @@ def test_a_pass_with_uncommitted_edits_does_not_count(team, gate, capsys, file, 
     assert record(RUN + commit) == 0
     assert "have uncommitted changes" in capsys.readouterr().err
     team.git("checkout", "--quiet", ".")
-    expected = "killed ran with uncommitted source files" if counts else f"uncommitted edits of {file!r}"
+    expected = "killed ran with uncommitted files" if counts else f"uncommitted changes in {file!r}"
     for options in ((), ("--digest=tested",)):
         run(["gate", "check", f"--subject=commit={commit}", *options])
         assert expected in " ".join(capsys.readouterr().out.split())
     if not counts:
         decision = gate(commit)
         assert (decision["open"], [item.get("last_good") for item in decision["items"]]) == (False, [None])
-        team.git("clean", "--quiet", "-fd", "app")
+        team.git("clean", "--quiet", "-fd", "app", "conf")
         assert record(RUN + commit) == 0
         decision = gate(commit)
         assert (decision["open"], "besides this result, a passing run does not count" in str(decision)) == (True, True)
@@ -132,7 +135,7 @@ def test_an_edit_that_git_hides_does_not_count_either(team, gate, flag):
     assert list_hidden_edits(Path()) == ["conf/main.sh"]
     assert record(RUN + commit) == 0
     decision = gate(commit)
-    assert (decision["open"], "uncommitted edits of 'conf/main.sh'" in str(decision)) == (False, True)
+    assert (decision["open"], "uncommitted changes in 'conf/main.sh'" in str(decision)) == (False, True)
 
 
 @pytest.mark.nightly
@@ -143,4 +146,17 @@ def test_a_failure_with_uncommitted_edits_names_them(team, gate):
     write_project(broken="conf")
     assert record(RUN + commit) == 1
     decision = gate(commit)
-    assert (decision["open"], "failed with uncommitted edits of 'conf/main.sh'" in str(decision)) == (False, True)
+    assert (decision["open"], "failed with uncommitted changes in 'conf/main.sh'" in str(decision)) == (False, True)
+
+
+def test_new_files_at_the_root_are_source_only_if_something_names_them(team):
+    """A CI job writes its own files there. The entry point is named only by the command."""
+    write_project(broken="")
+    Path("lab.yaml").write_text(ENVIRONMENT.replace("path: app", "path: .").replace("main.sh", "launch.sh"))
+    Path("app/main.sh").write_text(". plugins/*")
+    commit = team.push()
+    for file in map(Path, ("launch.sh", "plugins/first.sh", "app/new.sh", "junit.xml", "reports/summary.json")):
+        file.parent.mkdir(exist_ok=True)
+        file.write_text("true")
+    edited = find_edited_sources(load_environment_file(Path("lab.yaml")), commit)
+    assert edited == ("app/new.sh", "launch.sh", "plugins/first.sh")

@@ -128,7 +128,7 @@ def test_a_fixed_image_beside_unchanged_binaries_is_a_new_build(tmp_path):
     [
         *(
             (file, True)
-            for file in ("app/local.py", "app/new.py", "app/serve.sh", "app/keep.log", "conf/local.py", "Dockerfile")
+            for file in ("app/local.py", "app/new.py", "app/serve.sh", "app/keep.log", "conf/local.py", "conf/a", "Dockerfile")
         ),
         *((file, False) for file in ("local.py", "app/debug.log", "app/__pycache__/a.pyc")),
     ],
@@ -145,7 +145,7 @@ def test_a_labelled_run_warns_about_uncommitted_files_in_its_containers(tmp_path
     assert has_uncommitted_sources(load_environment_if_valid(Path("mesh.yaml")), "HEAD") == is_used
     assert [repr(file) in warning for warning in warnings] == [True] * is_used
     edited = find_edited_sources(load_environment_if_valid(Path("mesh.yaml")), "HEAD")
-    assert edited == (file,) * (file in ("app/serve.sh", "Dockerfile"))
+    assert edited == (file,) * (file in ("app/serve.sh", "app/new.py", "conf/a", "Dockerfile"))
 
 
 @pytest.mark.nightly

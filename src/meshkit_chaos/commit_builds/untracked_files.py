@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
+from typing import Final
 
 from meshkit_chaos.commit_builds.build_cache import BuildRecipe
 from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, read_small_text
 from meshkit_chaos.git import git_output
 from meshkit_chaos.native_binaries.directory_content import is_skipped
+
+_SCRATCH_FILE: Final = re.compile(r"(\.(log|out|pid|tmp|bak|orig|rej|sw[op]|patch|diff|DS_Store)|~)$|\.egg-info/")
 
 
 def list_untracked(directory: Path) -> list[Path]:
@@ -37,18 +40,13 @@ def find_untracked_inputs(root: Path, recipe: BuildRecipe) -> dict[str, bool]:
     return found
 
 
-def select_referenced_code(root: Path, untracked: Sequence[str], is_source: Callable[[str], bool]) -> list[str]:
-    """Return the untracked files that tracked source seems to load, unlike a scratch file or a log.
+def select_possible_source(root: Path, untracked: Sequence[str], readers: Iterable[Path]) -> list[str]:
+    """Return the untracked files that a program may load, which is any but a log or a backup.
 
-    Such a file has the suffix of a tracked source file, and one of those mentions its name, or that of its new directory.
+    CI jobs write their own files at the repository's root, so a new entry there counts only if one of ``readers`` names it.
     """
-    if not untracked:
+    if not (files := [Path(name) for name in untracked if not _SCRATCH_FILE.search(name)]):
         return []
-    tracked = [Path(name) for name in git_output(root, "ls-files", "-z").split("\0")[:-1] if is_source(name)]
-    suffixes, directories = {file.suffix for file in tracked} - {""}, {one for file in tracked for one in file.parents}
-    words = {word for file in tracked for word in re.findall(r"[\w-]+", read_small_text(root / file))}
-
-    def is_mentioned(file: Path) -> bool:
-        return file.stem in words or any(one.name in words for one in file.parents if one not in directories)
-
-    return [name for name in untracked if Path(name).suffix in suffixes and is_mentioned(Path(name))]
+    tracked = {name.partition("/")[0] for name in git_output(root, "ls-files", "-z").split("\0")}
+    words = {word for file in readers for word in re.findall(r"[\w-]+", read_small_text(file))} | {"__main__"}
+    return [str(file) for file in files if file.parts[0] in tracked or Path(file.parts[0]).stem.lstrip(".") in words]

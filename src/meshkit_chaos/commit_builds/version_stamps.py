@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
-from meshkit_chaos.git import git_output
+from meshkit_chaos.git import git_output, read_committed_file
 
 _STAMP_NAME: Final = re.compile(r"(?i)version|commit|revision|buil[dt]|release|sha|tag")
 _DATE: Final = r"\d{4}-\d\d-\d\d"
@@ -42,6 +42,8 @@ def find_edited_files(root: Path, *, tag: str, commit: str, rewritten: Collectio
     value = re.compile("|".join([_DATE, commit[:7], *(rf"(?<![\d.]){re.escape(one)}(?!\.?\d)" for one in numbers)]))
 
     def is_stamp(path: str, lines: list[str]) -> bool:
+        if is_stamp_file(path) and has_only_stamps(root, path, "HEAD"):  # elsewhere, it may be a dependency's version
+            return True
         return bool(lines) and all(value.search(line) and _STAMP_NAME.search(f"{Path(path).name} {line}") for line in lines)
 
     return set(list_hidden_edits(root)) | {
@@ -49,14 +51,25 @@ def find_edited_files(root: Path, *, tag: str, commit: str, rewritten: Collectio
     }
 
 
+def has_only_stamps(root: Path, path: str, revision: str) -> bool:
+    """Return whether a file of the checkout differs from a revision in nothing but stamps."""
+    try:
+        current = (root / path).read_bytes()
+    except OSError:
+        return False
+    committed = read_committed_file(root, revision, path) or b""
+    return is_only_stamped(path, committed.decode("latin-1"), current.decode("latin-1"))
+
+
 def is_only_stamped(path: str, committed: str, current: str) -> bool:
     """Return whether two texts of a file differ in nothing but stamps of any version, commit or date.
 
-    A file that is named like a stamp may be rewritten as a whole, if it gets such a stamp.
+    A generated file, such as ``VERSION`` or ``_version.py``, may be rewritten as a whole, if it gets such a stamp.
     """
     old, new = ([line.rstrip() for line in text.splitlines() if line.strip()] for text in (committed, current))
     removed, added = set(old) - set(new), set(new) - set(old)
-    if is_stamp_file(path) and any(_BARE_STAMP.fullmatch(line) or _sets_new_stamp(line, committed) for line in added):
+    is_generated = is_stamp_file(path) and (Path(path).name.startswith("_") or not old or len(new) == 1)
+    if is_generated and any(_BARE_STAMP.fullmatch(line) or _sets_new_stamp(line, committed) for line in added):
         return True
     has_same_rest = [line for line in old if line not in removed] == [line for line in new if line not in added]
     replaces_stamps = len(removed) <= len(added) and all(_STAMP_SETTING.search(line) for line in removed)

@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 
 from meshkit_chaos.commit_builds.docker_contexts import is_excluded, list_copy_sources, matches_path
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, read_small_text
-from meshkit_chaos.commit_builds.untracked_files import list_untracked, select_referenced_code
-from meshkit_chaos.commit_builds.version_stamps import is_only_stamped
+from meshkit_chaos.commit_builds.untracked_files import list_untracked, select_possible_source
+from meshkit_chaos.commit_builds.version_stamps import has_only_stamps
 from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.native_builds import read_build_report
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
 from meshkit_chaos.gate.system_inputs import named_files_digest
-from meshkit_chaos.git import git_output, read_committed_file, run_git
+from meshkit_chaos.git import git_output, run_git
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.directory_content import find_ignored_paths
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
@@ -70,30 +71,25 @@ def find_edited_sources(environment: EnvironmentDescription, commit: str) -> tup
     folder, sources = Path(environment.path).parent.resolve(), [path.resolve() for path in _source_paths(environment)]
     project = _find_project_sources(environment)
     copied = {file.resolve() for file in (*project.dockerfiles, *_find_uncommitted_image_sources(project, tree))}
+    mounts = [path.resolve() for path in project.member_mounts]  # their untracked files may be data or certificates
     root = Path(git_output(Path(), "rev-parse", "--show-toplevel")).resolve()
-    has_own_folder = any(path.resolve() in folder.parents for path in (*sources, *project.contexts))
+    has_own_folder = any(path.resolve() in folder.parents for path in (*sources, *project.contexts, *mounts))
 
     def is_test_file(file: Path) -> bool:
         return file.parent == folder and file not in sources and (has_own_folder or file.suffix in (".yaml", ".yml"))
 
-    def is_source(name: str) -> bool:
+    def is_source(name: str, *, mounts: Sequence[Path] = ()) -> bool:
         file = root / name
-        is_deployed_file = file in copied or any(map(file.is_relative_to, sources))
+        is_deployed_file = file in copied or any(map(file.is_relative_to, (*sources, *mounts)))
         return is_deployed_file and not is_test_file(file) and not NOT_READ.fullmatch(name)
 
     names = git_output(root, "--no-optional-locks", "diff", "--name-only", "--no-renames", "-z", tree, "--").split("\0")[:-1]
-    untracked = select_referenced_code(root, [str(file) for file in list_untracked(root) if is_source(str(file))], is_source)
-    changed = sorted({*filter(is_source, (*names, *list_hidden_edits(root))), *untracked})
-    return tuple(name for name in changed if not _is_only_stamped(root, name, tree))
-
-
-def _is_only_stamped(root: Path, name: str, tree: str) -> bool:
-    try:
-        current = (root / name).read_bytes()
-    except OSError:
-        return False
-    committed = read_committed_file(root, tree, name) or b""
-    return is_only_stamped(name, committed.decode("latin-1"), current.decode("latin-1"))
+    tracked = (root / name for name in git_output(root, "ls-files", "-z").split("\0")[:-1] if is_source(name))
+    readers = chain([Path(environment.path), *project.dockerfiles], tracked)
+    untracked = select_possible_source(root, list(filter(is_source, map(str, list_untracked(root)))), readers)
+    edited = (name for name in (*names, *list_hidden_edits(root)) if is_source(name, mounts=mounts))
+    changed = sorted({*edited, *untracked})
+    return tuple(name for name in changed if not has_only_stamps(root, name, tree))
 
 
 def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str) -> bool:

@@ -73,11 +73,11 @@ def _without_uncommitted_edits(evidence: Evidence) -> Evidence:
     """Disown the results of edited source. Other uncommitted files get a remark, because release jobs stamp a version."""
     for name, results in evidence.tested.items():
         if edited := tuple(one for one in results if one.verdict in ("pass", "fail") and one.context.edited):
-            used = f"uncommitted edits of {format_list(map(repr, edited[0].context.edited))}"
+            used = f"uncommitted changes in {format_list(map(repr, edited[0].context.edited))}"
             evidence = disown_results(evidence, name, edited, used=used)
     passes = ((name, one) for name, results in evidence.tested.items() for one in results if one.verdict == "pass")
     if names := format_list(dict.fromkeys(name for name, one in passes if one.context.uncommitted)):
-        remark = f"{names} ran with uncommitted source files, so a pass may not hold for the commit itself"
+        remark = f"{names} ran with uncommitted files that the gate tolerates, such as version stamps, logs or ignored files"
         return structs.replace(evidence, other_settings=(*evidence.other_settings, remark))
     return evidence
 

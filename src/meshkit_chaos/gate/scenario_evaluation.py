@@ -237,9 +237,10 @@ def _check_pass_of_other_build(case: RequiredScenario) -> Item | None:
     if case.misplaced and case.requirement.environment_class and not _has_required_class(case):
         return _wrong_class_item(case, case.misplaced, lacks_suffix=False)
     if case.misplaced:
-        return _first_run_item(
-            case, "other-subject", case.misplaced, "run it in a clean checkout of this build, and import the results"
-        )
+        remedy = "run it in a clean checkout of this build, and import the results"
+        if any(one.context.edited for one in case.trail[:1]):
+            remedy = f"commit those files and test the new commit, or {remedy}"
+        return _first_run_item(case, "other-subject", case.misplaced, remedy)
     if case.unpinned is None:
         return None
     name = case.unpinned.subject["commit"]
