@@ -98,7 +98,7 @@ def test_tests_are_generated_for_every_kind_of_scenario(more: tuple[str, ...]) -
         pytest.param("sum(rate(my_errors_total[1s])) <= 1 within 4s", marks=pytest.mark.slow),
         pytest.param("sum(my_ok) / sum(my_all) > 0.9 within 3s", marks=pytest.mark.slow),
         pytest.param("sum(is_coordinator) == 1 within 5s", marks=pytest.mark.slow),
-        pytest.param("count(my_node) >= 3 within 6s", marks=pytest.mark.slow),
+        pytest.param("sum(my_node) >= 3 within 6s", marks=pytest.mark.slow),
         pytest.param('sum(etcd_server_is_leader{job="mesh"}) == 1 within 5s', marks=pytest.mark.slow),
         pytest.param("sum(my_free) between 3 and 5 within 4s", marks=pytest.mark.slow),
         pytest.param("sum(my_lost) < 1 within 4s", marks=pytest.mark.slow),
