@@ -285,6 +285,12 @@ def test_logs_are_collected(tmp_path: Path) -> None:
     assert (tmp_path / "logs" / "node-1" / "node-1.log").read_text() == "node-1 was here\n"
 
 
+def test_a_log_that_is_a_directory_is_reported_as_such(tmp_path: Path) -> None:
+    """It is inside the member's directory, so the message must not claim otherwise."""
+    problems = [fact.message for fact in collect_sample_logs(tmp_path, ".") if isinstance(fact, ProblemNoted)]
+    assert ["not a regular file" in message for message in problems] == [True, True]
+
+
 @pytest.mark.parametrize("escape", ["../../outside.log", "link.log", "up/outside.log", "{outside}"])
 def test_trap_28_logs_that_escape_are_rejected(tmp_path: Path, escape: str) -> None:
     """A log path that leaves the member's directory via ``..``, a symlink or an absolute path is skipped and reported."""

@@ -151,7 +151,7 @@ class CommitRunner:
         else:
             yield (
                 f"{old.short} upgrades from the release {first}, and {new.short} from {second}, which may itself cause a "
-                f"difference. To rule that out, set `upgrade.from` to `{{release: {first}}}`."
+                f"difference. To rule that out, run `compare` with `--release-of {old.short}`."
             )
 
     def run(self, scenario: Scenario, commit: Commit, *, aim: InjectionPoint, purpose: TrialPurpose) -> CommitTrial:

@@ -37,11 +37,10 @@ def collect_logs(
 def _collect_log(spec: MemberSpec, folder: Path, relative: str, into: Path, redactor: Redactor) -> LogCollected | ProblemNoted:
     """Copy the redacted end of one log file, unless its path leads outside ``folder``."""
     source = folder / relative
-    if not source.resolve(strict=True).is_relative_to(folder.resolve()) or not source.is_file():
-        return ProblemNoted(
-            where=f"log {relative} of {spec.name}",
-            message="the path is outside the member's directory, so it was not collected",
-        )
+    is_inside = source.resolve(strict=True).is_relative_to(folder.resolve())
+    if not (is_inside and source.is_file()):
+        problem = "not a regular file" if is_inside else "outside the member's directory"
+        return ProblemNoted(where=f"log {relative} of {spec.name}", message=f"the path is {problem}, so it was not collected")
     target = into / spec.name / relative
     target.parent.mkdir(parents=True, exist_ok=True)
     size = source.stat().st_size
