@@ -90,6 +90,8 @@ def test_a_failure_follows_both_directories_to_another_commit(team, gate, tmp_pa
                 ("app/README.md", "More\n", True),
                 ("app/main.sh.orig", "true\n", True),
                 ("conf/found-by-pattern.json", "{}", False),
+                ("conf/_version.py", "__version__ = '1.5'\n", True),
+                ("conf/version.py", "__version__ = '1.5'\n", False),
                 ("app/helper.log", "true\n", True),
                 ("app/helper.sh", "true\n", False),
                 ("app/plugins/first.sh", "true\n", False),
@@ -108,7 +110,8 @@ def test_a_pass_with_uncommitted_edits_does_not_count(team, gate, capsys, file, 
     Path(file).parent.mkdir(exist_ok=True)
     Path(file).unlink() if text is None else Path(file).write_text(text)
     assert record(RUN + commit) == 0
-    assert "have uncommitted changes" in capsys.readouterr().err
+    warnings = capsys.readouterr().err
+    assert ("have uncommitted changes" in warnings, "the gate will not count" in warnings) == (True, not counts)
     team.git("checkout", "--quiet", ".")
     expected = "killed ran with uncommitted files" if counts else f"uncommitted changes in {file!r}"
     for options in ((), ("--digest=tested",)):

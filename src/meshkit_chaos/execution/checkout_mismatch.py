@@ -89,7 +89,12 @@ def find_edited_sources(environment: EnvironmentDescription, commit: str) -> tup
     untracked = select_possible_source(root, list(filter(is_source, map(str, list_untracked(root)))), readers)
     edited = (name for name in (*names, *list_hidden_edits(root)) if is_source(name, mounts=mounts))
     changed = sorted({*edited, *untracked})
-    return tuple(name for name in changed if not has_only_stamps(root, name, tree))
+    # A new `version.py` is more likely forgotten than generated, unlike `_version.py` or `VERSION`.
+    new_code = {name for name in untracked if Path(name).suffix not in ("", ".txt", ".json") and Path(name).name[0] != "_"}
+    found = tuple(name for name in changed if name in new_code or not has_only_stamps(root, name, tree))
+    if found:
+        logger.warning(f"warning: the gate will not count a pass, because of {format_list(map(repr, found))}")
+    return found
 
 
 def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str) -> bool:

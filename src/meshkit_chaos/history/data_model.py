@@ -112,7 +112,7 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     uncommitted: bool = False
     """Whether members may have got source files that are not in the labelled commit."""
     edited: tuple[str, ...] = ()
-    """Those of these files that are tracked, and differ in more than version stamps."""
+    """Those of these files that look like source code, and differ in more than version stamps."""
 
     def seen_from(self, directory: str) -> RunContext:
         """Return these ``run`` command-line options with their paths relative to another directory of the repository."""
