@@ -509,39 +509,44 @@ def test_a_missing_recovery_is_not_reported_as_an_anomaly(other_objectives, fail
     assert "never had not recovered" in failure
 
 
+@pytest.mark.parametrize("kind", ["set", "stream"])
 @pytest.mark.parametrize(
-    ("lost", "trouble", "verdict"),
-    [(0, "", "inconclusive"), (3, "", "fail"), (3, "silent", "inconclusive"), (3, "late", "inconclusive")],
+    ("gaps", "lost"),
+    [
+        (lambda member, reads: {0, 1, 2, 10 + member}, 6),
+        (lambda member, reads: set(range(5)) if member == 2 else set(), 5),
+        (lambda member, reads: set(range(reads // 2, 99)) if member == 2 else set(), 0),
+    ],
+    ids=["all-differ", "one-is-stuck", "one-is-catching-up"],
 )
-def test_members_that_disagree_do_not_hide_the_values_that_none_of_them_has(monkeypatch, lost, trouble, verdict):
-    """Each member lacks another value too, so they never agree. A silent member may have the values, or they may be late."""
+def test_a_member_that_stops_catching_up_has_lost_what_it_lacks(monkeypatch, kind, gaps, lost):
+    """Otherwise the result would be inconclusive, and a luckier run could replace it in the gate."""
     apply, reads = WorkloadStore.apply, []
 
     def answer_with_gaps(store, model, member, request, behaviour):
-        reply = apply(store, model, member, request, behaviour)
-        if request.f != "read":
+        reply = apply(store, "set", member, request, behaviour)
+        if request.f not in ("read", "drain"):
             return reply
         reads.append(member)
-        if trouble == "silent" and member == reads[0]:
-            return Reply("fail")
-        values = sorted(reply.value)[lost : 10 + reads.count(member) // 2 if trouble == "late" else None]
-        return Reply("ok", value=[one for index, one in enumerate(values) if index != int(member[-1])])
+        missing = gaps(int(member[-1]), reads.count(member))
+        return Reply("ok", value=[one for index, one in enumerate(reply.value) if index not in missing])
 
     monkeypatch.setattr(WorkloadStore, "apply", answer_with_gaps)
-    write_scenarios({"consistent": "data"}, workload=make_workload("set"))
+    write_scenarios({"consistent": "data"}, workload=make_workload(kind))
     finding = simulate("")["consistent-data"]
-    assert (finding.verdict, finding.history.anomalies) == (verdict, {"lost": lost} if verdict == "fail" else {})
-    assert ("may be lost" in finding.sentence) == bool(trouble)
+    assert (finding.verdict, finding.history.anomalies) == (("fail", {"lost": lost}) if lost else ("inconclusive", {}))
+    assert re.search(r"node-2 has \d+ values \(\d+ missing\)", finding.sentence)
+    assert "raise `rollback.within`" in finding.hint
 
 
 @pytest.mark.parametrize("kind", ["set", "log", "stream"])
 @pytest.mark.parametrize("deposed", [0, 2])
 @pytest.mark.parametrize(
     ("deposed_has", "stale_reads", "verdict"),
-    [("more", 8, "fail"), ("less", 8, "pass"), ("more", 10**6, "inconclusive"), ("less", 10**6, "inconclusive")],
+    [("more", 8, "fail"), ("less", 8, "pass"), ("more", 10**6, "fail"), ("less", 10**6, "fail")],
 )
 def test_the_final_read_waits_until_members_agree(monkeypatch, kind, deposed, deposed_has, stale_reads, verdict):
-    """A deposed primary that still answers neither hides a loss nor feigns one, whichever member is asked first."""
+    """A deposed primary that answers for a while neither hides a loss nor feigns one, whichever member is asked first."""
     apply, reads = WorkloadStore.apply, count()
 
     def answer_with_own_data(store, model, member, request, behaviour):
@@ -554,7 +559,8 @@ def test_the_final_read_waits_until_members_agree(monkeypatch, kind, deposed, de
     monkeypatch.setattr(WorkloadStore, "apply", answer_with_own_data)
     write_scenarios({"consistent": "data"}, workload=make_workload(kind))
     finding = simulate("")["consistent-data"]
-    assert (finding.verdict, "still returned different values" in finding.sentence) == (verdict, verdict == "inconclusive")
+    verdict = "inconclusive" if kind == "log" and stale_reads > 8 else verdict  # its `drain` may have removed the values
+    assert (finding.verdict, "still returned different values" in finding.sentence) == (verdict, stale_reads > 8)
 
 
 @pytest.mark.parametrize(("lose", "verdict"), [("10m", "inconclusive"), ("1s", "fail")])
@@ -704,9 +710,7 @@ def test_an_allowed_loss_needs_a_beginning_and_an_end(monkeypatch, kind, keys, d
 
 
 @pytest.mark.parametrize("kind", ["set", "log"])
-@pytest.mark.parametrize(
-    ("kept", "errors", "verdict"), [(50, {2}, "inconclusive"), (0, {0, 1}, "inconclusive"), (50, range(2, 999), "pass")]
-)
+@pytest.mark.parametrize(("kept", "errors", "verdict"), [(50, {2}, "fail"), (0, {0, 1}, "fail"), (50, range(2, 999), "pass")])
 def test_an_error_does_not_end_a_disagreement_at_once(monkeypatch, kind, kept, errors, verdict):
     """A member that lacks values is asked again. Only one that keeps refusing, as a demoted primary does, stops counting."""
     apply, reads = WorkloadStore.apply, count()
@@ -720,6 +724,7 @@ def test_an_error_does_not_end_a_disagreement_at_once(monkeypatch, kind, kept, e
     monkeypatch.setattr(WorkloadStore, "apply", answer_with_less)
     write_scenarios({"consistent": "data"}, workload=make_workload(kind))
     finding = simulate("")["consistent-data"]
+    verdict = "inconclusive" if (kind, verdict) == ("log", "fail") else verdict
     assert (finding.verdict, "extracts" in finding.hint) == (verdict, False)
     assert ("node-3 returned other values" in finding.sentence) == (verdict == "pass")
 

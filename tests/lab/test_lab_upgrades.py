@@ -432,15 +432,32 @@ def add_set_workload(folder: Path, **objective) -> None:
     (folder / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
 
 
+def share_values(folder: Path) -> None:
+    for file in ("server.py", "other.py"):
+        source = (folder / file).read_text().replace('else "values")', 'else starts + ".values")')
+        (folder / file).write_text(source.replace('values.write_text(f"{values.read_text()} ', 'values.open("a").write(f" '))
+
+
+@nightly
+@pytest.mark.parametrize(
+    ("version", "code", "message"), [("refuses-reads", 0, "its data was not checked"), ("hides-values", 1, "(7 missing)")]
+)
+def test_the_final_read_shows_what_a_canary_does_not_return(place, tmp_path, version, code, message):
+    """The old member has every value. A replica may refuse reads, so that only gets a note."""
+    write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "2s"}, own="1", other=version)
+    add_set_workload(tmp_path)
+    share_values(tmp_path)
+    run = place.run("trial")
+    assert (run.ended(within=120), message in str(run.verdict().findings)) == (code, True), run.said()
+
+
 @nightly
 @pytest.mark.parametrize(("members", "then"), [("a", []), ("a", [BACK]), ("ab", []), ("ab", [BACK])])
 def test_a_new_version_that_refuses_every_write_cannot_pass(place, tmp_path, members, then):
     """It loses none, but the workload has not tested it. Neither a rollback nor another member hides that."""
     write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "8s"}, *then, own="1", other="read-only", members=[*members])
     add_set_workload(tmp_path)
-    for file in ("server.py", "other.py"):  # the members share their values
-        source = (tmp_path / file).read_text().replace('else "values")', 'else starts + ".values")')
-        (tmp_path / file).write_text(source.replace('values.write_text(f"{values.read_text()} ', 'values.open("a").write(f" '))
+    share_values(tmp_path)
     run = place.run("trial")
     assert (run.ended(within=90), "either that version is broken" in str(run.verdict().findings)) == (2, True), run.said()
 

@@ -31,6 +31,11 @@ while True:
         path = b"".join(client.recv(4096).split()[1:2]).decode().partition("?")[0]
         if VERSION == "dies-on-read" and (name, path) == ("a", "/all"):
             sys.exit("fatal: cannot list the values")
+        if (VERSION, path) == ("refuses-reads", "/all"):
+            continue
+        if (VERSION, path) == ("hides-values", "/all"):
+            client.sendall(f"HTTP/1.0 200 OK\\r\\n\\r\\n{values.read_text().split()[7:]}".encode())
+            continue
         if path[1:].isdecimal():
             if VERSION == "read-only":
                 continue

@@ -9,10 +9,10 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.consistency.diverged_members import find_missing_writes
 from meshkit_chaos.consistency.jepsen_format import read_errors, read_history
 from meshkit_chaos.consistency.model_registry import MODELS, HistoryResult, check_history
 from meshkit_chaos.consistency.operations import NEVER, Anomaly, Operation, format_value, hashable
-from meshkit_chaos.judge.disputed_final_reads import find_shared_loss
 from meshkit_chaos.judge.upgrade_writes import describe_untested_version
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, VerdictName, WitnessOperation
 from meshkit_chaos.run_journal import events as ev
@@ -31,6 +31,10 @@ _UNFINISHED: Final = "the final read did not finish"
 _LEASE_HINT: Final = (
     "an `acquire` that timed out can take effect after its `release`, so give the lock a lease shorter than `rollback.within`"
 )
+_DISAGREEMENT_HINT: Final = (
+    "if the members only need longer to catch up, raise `rollback.within`; if replicas or shards may lack data, make the read "
+    "succeed only on a member that has all of it"
+)
 _SUSPICIOUS_CAS_FAILURES: Final = 50
 """Contention fails many compare-and-sets, but hardly this many without one success."""
 
@@ -44,6 +48,7 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         return build(verdict="inconclusive", sentence=f"the run has no history of the workload {name}")
     result, coverage = record.cached(f"history of {name}", lambda: _evaluate_history(record, workload))
     ends = [(entry.seq, event.final_read) for entry, event in record.of(ev.WorkloadFinished) if event.workload == name]
+    disagreement = next((event.disagreement for _, event in record.of(ev.WorkloadFinished) if event.workload == name), "")
     unread = _NOT_GRANTED if workload.model == "lock" else "there is no final read"
     doubt = result.doubt or ("" if any(read for _, read in ends) else unread)
     if doubt.startswith("there is no final read") and record.first(ev.FinalReadStarted):
@@ -71,6 +76,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     elif verdict == "pass":
         unread_members = format_list(_find_unread_members(record, workload))
         sentence += coverage + (unread_members and f"; the final read did not succeed on {unread_members}")
+    elif lost and disagreement:
+        sentence += f", at least on some members; {disagreement}"
     facts = HistoryFacts(
         operations=result.operations,
         acknowledged=result.acknowledged,
@@ -80,14 +87,21 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         untested=coverage.removeprefix("; "),
         witness=tuple(_to_witness(one) for anomaly in result.anomalies for one in anomaly.witness),
     )
-    hint = _build_hint(record, workload, result, verdict)
-    if (verdict, doubt) == ("inconclusive", _NOT_GRANTED) and "acquire" in workload.operations:
-        hint = "; ".join(filter(None, (_LEASE_HINT, hint)))
-    elif (verdict, doubt) == ("inconclusive", _UNFINISHED):
-        hint = "; ".join(filter(None, (hint, "if the final read was only slow, raise `rollback.within`")))
+    hint = _add_final_read_advice(_build_hint(record, workload, result, verdict), workload, verdict, doubt)
     return build(
         verdict=verdict, sentence=f"{name}: {sentence}", hint=hint, evidence=tuple(seq for seq, _ in ends), history=facts
     )
+
+
+def _add_final_read_advice(hint: str, workload: Workload, verdict: VerdictName, doubt: str) -> str:
+    """Adapt a hint to a final read that did not give one answer."""
+    if doubt.startswith("the members still returned"):
+        return _DISAGREEMENT_HINT
+    if (verdict, doubt) == ("inconclusive", _NOT_GRANTED) and "acquire" in workload.operations:
+        return "; ".join(filter(None, (_LEASE_HINT, hint)))
+    if (verdict, doubt) == ("inconclusive", _UNFINISHED):
+        return "; ".join(filter(None, (hint, "if the final read was only slow, raise `rollback.within`")))
+    return hint
 
 
 def _evaluate_history(record: Record, workload: Workload) -> tuple[HistoryResult, str]:
@@ -96,6 +110,7 @@ def _evaluate_history(record: Record, workload: Workload) -> tuple[HistoryResult
     gaps = (
         _describe_avoided_members(record, workload, operations),
         _describe_outvoted_members(record, workload, operations),
+        _describe_unread_upgrades(record, workload),
         _describe_lock_gaps(workload, operations),
         _describe_unanswered_claims(record, operations),
     )
@@ -106,8 +121,7 @@ def _check_workload(record: Record, workload: Workload, operations: Sequence[Ope
     result = check_history(operations, workload.model)
     ends = [event for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name]
     disagreement = next((event.disagreement for event in ends), "")
-    lost, possible_loss = find_shared_loss(operations) if disagreement and workload.model == "set" else ((), "")
-    disagreement += possible_loss and f"; {possible_loss}"
+    lost = find_missing_writes(operations, [member for event in ends for member in event.diverged])
     # An early answer may lack values that are only late, and one member's data is not the system's. A drain is exempt, because
     # it is recorded only once it is final.
     has_early_answers = workload.model == "set" or "dequeue" in workload.operations
@@ -232,6 +246,14 @@ def _describe_avoided_members(record: Record, workload: Workload, operations: Se
 def _find_unread_members(record: Record, workload: Workload) -> list[str]:
     """Return the members that kept refusing the final read, as replicas may."""
     return [one for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name for one in event.unread]
+
+
+def _describe_unread_upgrades(record: Record, workload: Workload) -> str:
+    """Return a clause if the final read succeeded on none of the members that ended with the new version, or ""."""
+    versions = {member: one.version for one in fault_windows(record) if one.version for member in one.members}
+    upgraded = {member for member, version in versions.items() if version == "new"}
+    is_unread = upgraded and upgraded <= set(_find_unread_members(record, workload))
+    return "; no member with the new version answered, so its data was not checked" if is_unread else ""
 
 
 def _describe_outvoted_members(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:

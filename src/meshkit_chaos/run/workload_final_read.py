@@ -34,7 +34,14 @@ _EMPTY_PAUSE_S: Final = 0.2
 
 
 class IncompleteRead(Exception):
-    """The final state is not known. The message is empty unless members disagreed, or their values kept changing."""
+    """The final state is not known. The message is empty unless members disagreed, or their values kept changing.
+
+    ``diverged`` are the members that kept answering without some acknowledged values, and had stopped catching up.
+    """
+
+    def __init__(self, message: str = "", *, diverged: Sequence[str] = ()) -> None:
+        super().__init__(message)
+        self.diverged = tuple(diverged)
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,6 +140,10 @@ class FinalRead:
     _missing: int | None = field(default=None, init=False)
     """The smallest number of the current key's values that a read has lacked."""
     _patient_until: int = field(default=0, init=False)
+    _lacking: dict[str, int] = field(default_factory=dict, init=False)
+    """For each member, the smallest number of the current key's values that it has lacked while the members disagreed."""
+    _caught_up_at: int = field(default=0, init=False)
+    """When one of those numbers last fell."""
     _deadline: int = field(default=0, init=False)
     _position: int = field(default=0, init=False)
     """The index of the member to ask next, for operations that need only one answer."""
@@ -144,7 +155,7 @@ class FinalRead:
         of_queue = self._dequeue_all if final_operation(self.workload) == "dequeue" else self._drain_queue
         read = {"set": self._read_set, "register": self._read_register}.get(self.workload.model, of_queue)
         for key in self.expected:
-            self._deadline, self._missing = self.clock.monotonic_ns() + self.within.ns, None
+            self._deadline, self._missing, self._lacking = self.clock.monotonic_ns() + self.within.ns, None, {}
             await read(key)
         return tuple(member for member in self.members if self._refusals[member])
 
@@ -229,20 +240,32 @@ class FinalRead:
                 return answers
             await asyncio.sleep(_LONG_PAUSE_S)
 
-    def _require_time_left(self, answers: Sequence[_Answer]) -> None:
+    def _require_time_left(self, key: str, answers: Sequence[_Answer], *, read_at: int) -> None:
         """Raise IncompleteRead if there is no time to read again. ``answers`` are those that were not final."""
-        if self.aborted() or self.clock.monotonic_ns() > self._deadline:
-            sizes = ", ".join(f"{one.member} has {len(one.values):,}" for one in answers)
-            raise IncompleteRead(
-                sizes and f"the members still returned different values, or another order, after {self.within}: {sizes}"
-            )
+        lacking = {one.member: len(self.expected[key] - set(one.values)) for one in answers}
+        if fewer := {member: count for member, count in lacking.items() if count < self._lacking.get(member, count + 1)}:
+            self._lacking, self._caught_up_at = self._lacking | fewer, self.clock.monotonic_ns()
+        if not self.aborted() and self.clock.monotonic_ns() <= self._deadline:
+            return
+        # A `drain` without a `read` may have removed the values that an answer lacks.
+        is_settled = "read" in self.workload.operations and read_at >= self._caught_up_at + self._patience_ns
+        sizes = ", ".join(
+            f"{one.member} has {format_count(len(one.values), 'value')}"
+            + f" ({lacking[one.member]:,} missing)" * bool(lacking[one.member])
+            for one in answers
+        )
+        order = ", or another order," * (self.workload.model != "set")
+        raise IncompleteRead(
+            sizes and f"the members still returned different values{order} after {self.within}: {sizes}",
+            diverged=[member for member, count in lacking.items() if count and is_settled and not self.aborted()],
+        )
 
     async def _read_set(self, key: str) -> None:
         """Read a set from all members, until those that answer agree."""
         while True:
             read_at, answers = self.clock.monotonic_ns(), await self._ask_all_members(key, self.record)
             if len({frozenset(one.values) for one in answers}) != 1:
-                self._require_time_left(answers)
+                self._require_time_left(key, answers, read_at=read_at)
                 await asyncio.sleep(_LONG_PAUSE_S if answers else RETRY_PAUSE_S)
             elif self._is_final(key, answers[0].values, read_at=read_at):
                 return
@@ -282,5 +305,5 @@ class FinalRead:
                     return kept
                 await (asyncio.sleep(_EMPTY_PAUSE_S) if drains.is_empty else self._wait_for_late_values())
             elif not ((is_first and answers) or 1 < drains.repeats < _ATTEMPTS):
-                self._require_time_left(() if drains.removes else answers)
+                self._require_time_left(key, () if drains.removes else answers, read_at=read_at)
                 await asyncio.sleep(0 if has_new else _LONG_PAUSE_S if answers else RETRY_PAUSE_S)

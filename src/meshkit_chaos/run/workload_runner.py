@@ -63,6 +63,7 @@ class _RunningWorkload:
         self.lines: list[bytes] = []
         self.stopping = False
         self.disagreement = ""
+        self.diverged: tuple[str, ...] = ()
         self.unread: tuple[str, ...] = ()
         self.redact: Callable[[str], str] = str
         self._environment, self._clock, self._seed = environment, clock, plan.seed
@@ -166,7 +167,7 @@ class _RunningWorkload:
                 aborted=aborted,
             ).run()
         except IncompleteRead as incomplete:
-            self.disagreement = str(incomplete)
+            self.disagreement, self.diverged = str(incomplete), incomplete.diverged
             return False
         finally:
             await client.close()
@@ -349,7 +350,11 @@ class WorkloadRunner:
         if not self._unwritable:
             sink.record(
                 ev.WorkloadFinished(
-                    workload=name, final_read=was_read, disagreement=running.disagreement, unread=running.unread
+                    workload=name,
+                    final_read=was_read,
+                    disagreement=running.disagreement,
+                    unread=running.unread,
+                    diverged=running.diverged,
                 )
             )
 

@@ -384,13 +384,14 @@ class WorkloadFinished(Event, frozen=True, kw_only=True, tag="workload.finished"
     """A workload's clients have stopped, and its whole history is stored. ``final_read``: it read the final state.
 
     ``disagreement``: how the members' final states differed, if that is why there is no final read. ``unread``: the members
-    that kept refusing the final read.
+    that kept refusing the final read. ``diverged``: those that lacked acknowledged values, and had stopped catching up.
     """
 
     workload: str
     final_read: bool
     disagreement: str = ""
     unread: tuple[str, ...] = ()
+    diverged: tuple[str, ...] = ()
 
 
 class SourceDescribed(Event, frozen=True, kw_only=True, tag="source.described"):
