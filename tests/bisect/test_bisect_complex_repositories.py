@@ -90,6 +90,19 @@ def test_compare_notes_base_drift_and_uncommitted_changes(repository: MadeUpRepo
     assert repository.git("status", "--short") == "M election.h"
 
 
+@pytest.mark.parametrize("options", [(), ("--changed",)])
+@pytest.mark.parametrize("staged", [False, True])
+def test_compare_gives_no_pass_if_the_only_change_is_uncommitted(
+    repository: MadeUpRepository, capsys: Capture, options: tuple[str, ...], staged: bool
+) -> None:
+    """A developer who compares main with HEAD before committing gets no green result."""
+    Path("election.h").write_text("not committed")
+    if staged:
+        repository.git("add", "election.h")
+    assert run(["compare", "main", "HEAD", "--allow-commands", *options]) == 2
+    assert "These uncommitted changes are not compared: election.h." in capsys.readouterr().out
+
+
 @pytest.mark.parametrize(("modules", "code"), [("[leadership]", 0), ("[leadershp]", 4), ("leadership", 4)])
 def test_lint_checks_the_module_table(repository: MadeUpRepository, modules: str, code: int) -> None:
     """`lint *.yaml` recognises the module table, even if a path in it is named like a key of another file type."""

@@ -84,9 +84,12 @@ def run_comparison(
                 )
             if changed:
                 chosen = _affected_scenarios(runner, chosen, repository.changed_paths(comparison.base, comparison.head))
-            result = _compare_builds(
-                runner, chosen, comparison, notes=tuple(_comparison_notes(repository, comparison, runner.documents))
-            )
+            notes = tuple(_comparison_notes(repository, comparison, runner.documents))
+            if comparison.base == comparison.head == repository.commit("HEAD") and repository.uncommitted_paths():
+                # The edits are the only change, so a pass would be read as a pass of the edits.
+                result = _unfinished_result(comparison, "Both sides are the same commit. Commit your changes first.", *notes)
+            else:
+                result = _compare_builds(runner, chosen, comparison, notes=notes)
             _write_result(out, result)
     except ChaosError as error:
         if out.is_dir() and not isinstance(error, EnvironmentBusy):  # replace the previous push's pull request comment
