@@ -186,6 +186,7 @@ def test_bisect_stops_at_a_build_that_never_starts(project: MadeUpRepository) ->
     result = project.result("bisect", *FILE, "--good", "good", code=2)
     assert (result["runs"], result["runs_without_verdict"]) == (5, 5)
     assert "ImportError" in result["most_common_problem"]
+    assert result["notes"][-1].endswith("choose another commit with --bad."), "resuming would not help"
     assert "5 of 5 runs had no verdict" in Path("chaos-bisect/bisect.html").read_text()
     assert run(["recover", "chaos-bisect"]) == 0
 

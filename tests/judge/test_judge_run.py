@@ -363,7 +363,7 @@ def test_a_relapse_that_the_revert_caused_is_not_counted_as_convergence() -> Non
 
     healed = judge(blip(8 * S).record())
     assert healed.verdict == "pass"
-    assert "a later outage" in get_finding(healed, "converges").hint
+    assert "turned bad again" in get_finding(healed, "converges").hint
     assert judge(blip(60 * S).record()).verdict == "fail"
 
 

@@ -31,6 +31,7 @@ from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
 
+RESUME_HINT: Final = "Run the same command again to resume."
 _MAX_RUNS_WITHOUT_VERDICT: Final = 20
 _EXPECTED_FAILURES: Final = 12
 """The suggested ``compare`` command gets enough runs to expect this many failures."""
@@ -55,7 +56,7 @@ class Bisection:
     def run_search(self, *, runs: int, time_budget: Duration | None) -> str:
         """Build and run commits until the bisect search ends or its budget is used up.
 
-        Return why the search ended early, or an empty string.
+        Return why the search ended early and how to continue, or an empty string.
         """
         clock = SystemClock()
         start_ns = clock.monotonic_ns()
@@ -65,18 +66,20 @@ class Bisection:
             search = self._build_search()
             state = search.state()
             if state.next_run is None:
-                return "The failure does not reproduce on this machine." if state.outcome == "unfinished" else ""
+                return f"The failure does not reproduce on this machine. {RESUME_HINT}" if state.outcome == "unfinished" else ""
             for name, end in (("bad", self.history.bad), ("good", self.history.good)):
                 if never_starts([one for one in trials if one.commit == self.history.commits[end].id]):
                     return f"The {name} build does not start. Fix the cause, or choose another commit with --{name}."
             if len(trials) >= runs:
-                return f"The budget of {format_count(runs, 'run')} is used up."
+                return f"The budget of {format_count(runs, 'run')} is used up. {RESUME_HINT}"
             if time_budget is not None and clock.monotonic_ns() - start_ns >= time_budget.ns:
-                return f"The budget of {time_budget} is used up."
+                return f"The budget of {time_budget} is used up. {RESUME_HINT}"
             if len(trials) >= _MAX_RUNS_WITHOUT_VERDICT and not any(
                 map(search.is_evidence, trials[-_MAX_RUNS_WITHOUT_VERDICT:])
             ):
-                return f"{_MAX_RUNS_WITHOUT_VERDICT} runs in a row had no verdict."
+                return (
+                    f"{_MAX_RUNS_WITHOUT_VERDICT} runs in a row had no verdict. Fix the cause before you run the search again."
+                )
             position, injection_point, purpose = state.next_run
             commit = self.history.commits[position]
             if problem := self.runner.builds.get_or_build(commit).problem:

@@ -10,7 +10,7 @@ from meshkit_chaos.bisect.commit_run_store import TrialStore
 from meshkit_chaos.bisect.inputs_from_history import RecordedFailure
 from meshkit_chaos.bisect.result_json_types import BisectResult
 from meshkit_chaos.bisect.search_algorithm import SearchSettings
-from meshkit_chaos.bisect.search_loop import Bisection
+from meshkit_chaos.bisect.search_loop import RESUME_HINT, Bisection
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, open_commit_runner, this_machine
 from meshkit_chaos.bisect.untested_changes import describe_untested_changes
 from meshkit_chaos.campaign.scenario_loop import write_derived
@@ -127,7 +127,7 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
                 logger.warning(f"warning: {note}")
             stopped = bisection.run_search(runs=search.runs, time_budget=search.time_budget)
         except KeyboardInterrupt:
-            stopped = "The search was interrupted."
+            stopped = f"The search was interrupted. {RESUME_HINT}"
         edits = repository.commits_touching(old, new, runner.documents)
         branch = failure.failed.subject.get("branch", "") if failure else ""
         result = bisection.result(
@@ -198,4 +198,4 @@ def _result_notes(yaml_commits: Sequence[Commit], failure: RecordedFailure | Non
     elif failure is not None and failure.besides:
         yield f"Between the last passing nightly run and the failing one, {format_list(failure.besides)} also changed."
     if stop_reason:
-        yield f"{stop_reason} Run the same command again to resume."
+        yield stop_reason

@@ -292,7 +292,9 @@ def _measured_finding(
     sentence = _describe_recovery(objective, origin, estimate, verdict)
     notes = [_describe_flaps(measurement, objective)] if measurement.flaps else []
     if relapsed:
-        notes.append("a later outage is attributed to a later injection or revert")
+        notes.append(
+            "the indicator turned bad again after a later injection or revert, and this time does not include that outage"
+        )
     hints = ["; ".join(notes)] if verdict != "inconclusive" else [_explain_inconclusive(estimate, query, points), *notes]
     return objective_finding(
         objective, verdict, sentence, hint="; ".join(filter(None, hints)), evidence=origin.seqs, measured=measurement
