@@ -420,6 +420,22 @@ def test_source_that_moved_into_the_chaos_directory_is_not_borrowed(project: Mad
     assert "identical" not in str(compare_last_commit(code=2))
 
 
+@pytest.mark.parametrize("directory", ["chaos/conf", pytest.param("chaos/system/etc", marks=pytest.mark.nightly)])
+def test_settings_that_moved_into_the_chaos_directory_are_reported_as_compared(project, directory):
+    """The older commit runs with its own settings, so no note may claim that it got the newest."""
+    untrack_chaos_directory(project)
+    old = project.commit("Configure", {"conf/a.ini": "lease = 1"})
+    project.commit("Slow down", {"conf/a.ini": "lease = 9"})
+    Path(directory).parent.mkdir(exist_ok=True)
+    project.git("mv", "conf", directory)
+    project.git("add", "chaos")
+    environment = yaml.safe_load(MESH) | {"env": {"CONF": "${binary.conf}"}}
+    environment["binaries"]["conf"] = {"path": f"../{directory}", "native": "any"}
+    project.commit("Add tests", {"chaos/mesh.yaml": json.dumps(environment)})
+    result = project.result("compare", old, "HEAD", *FILE, "--for=0s", code=2)
+    assert ("identical" in str(result), "a.ini" in str(result["notes"])) == (False, False), result["notes"]
+
+
 def test_virtual_environment_of_the_checkout_runs_every_commit(project: MadeUpRepository) -> None:
     """No commit contains it, and removing the worktrees leaves it intact."""
     venv.create(".venv", symlinks=True)

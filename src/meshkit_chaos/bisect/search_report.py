@@ -75,7 +75,7 @@ def collect_search_notes(search: CulpritSearch, state: SearchState) -> Iterator[
             "commit."
         )
     elif any(one.failed for one in good):
-        yield f"The good build also fails sometimes: {summarize_runs(good)}."
+        yield f"The good build has failed too: {summarize_runs(good)}."
     if state.outcome == "not-reproduced":
         yield (
             "The failure may depend on the original machine, on a --var of that nightly run, or on other injection offsets "

@@ -211,10 +211,19 @@ def _files_to_borrow(
         moved = map(Path, repository.differing_paths(commit, recipe.commit, only="R"))
         is_new = not (worktree / folder).exists() and not any(path.is_relative_to(folder) for path in moved)
         if is_new or "chaos" in folder.name:  # any other directory may hold the system's own source
-            yield from list_test_directory(root, folder, outputs=[Path(one.path) for one in binaries if one.build])
+            files = list_test_directory(root, folder, outputs=[Path(one.path) for one in binaries if one.build])
+            unused = _paths_found_elsewhere(recipe, binaries)
+            yield from (file for file in files if not any(map(file.is_relative_to, unused)))
     for dockerfile in recipe.sources.dockerfiles:
         if dockerfile.is_absolute() and (path := recipe.to_repository_path(dockerfile, repository)):
             yield path
+
+
+def _paths_found_elsewhere(recipe: BuildRecipe, binaries: Sequence[BinaryDescription]) -> set[str]:
+    """Return the current source paths that a commit has in another place, unless a build command or an image may need them."""
+    if recipe.sources.contexts or any(one.build for one in binaries):
+        return set()
+    return {now.path for now, then in zip(recipe.varied, binaries, strict=True) if now.path != then.path}
 
 
 class BuildCache:

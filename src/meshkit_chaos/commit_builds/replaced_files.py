@@ -78,11 +78,13 @@ def _find_superseded_files(builds: BuildCache, old: Commit, new: Commit, *, has_
     repository, recipe = builds.repository, builds.recipe
     added = {Path(path).name for path in (*repository.differing_paths(old, new, only="A"), *builds.known[old.id].borrowed)}
     sources = [binary.path for binary in recipe.varied if not binary.build]
-    sources += [str(one) for path in sources if (one := repository.path_before_move(Path(path), old, new)).parts]
+    moved = [one for path in map(Path, sources) if (one := repository.path_before_move(path, old, new)).parts and one != path]
+    sources += map(str, moved)
     replaced = repository.lost_paths(old, new, only="D")
     kept = {path for path in replaced if any(map(Path(path).is_relative_to, sources))}
     kept |= {path for path in replaced if any(repository.has_source(Path(one, path), new) for one in sources)}
     found = {path for path in replaced if Path(path).name in added} - kept
     # If the builds are equal, an edited script cannot have been used.
-    candidates = repository.lost_paths(old, new, only="DM") if has_same_builds else replaced
+    outside_moved = (path for path in replaced if not any(map(Path(path).is_relative_to, moved)))
+    candidates = repository.lost_paths(old, new, only="DM") if has_same_builds else outside_moved
     return found.union(filter(_BUILD_OR_SETTINGS.fullmatch, candidates))
