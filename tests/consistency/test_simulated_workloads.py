@@ -516,8 +516,10 @@ def test_a_missing_recovery_is_not_reported_as_an_anomaly(other_objectives, fail
         (lambda member, reads: {0, 1, 2, 10 + member}, 6),
         (lambda member, reads: set(range(5)) if member == 2 else set(), 5),
         (lambda member, reads: set(range(reads // 2, 99)) if member == 2 else set(), 0),
+        *((lambda member, reads, n=n: set(range(reads // n, 99)) if member == 2 else set(), 0) for n in (7, 11, 16)),
+        (lambda member, reads: set(range(min(reads, 3), 5)) if member == 2 else set(), 2),
     ],
-    ids=["all-differ", "one-is-stuck", "one-is-catching-up"],
+    ids=["all-differ", "one-is-stuck", "one-is-catching-up", "batch-7s", "batch-11s", "batch-16s", "stuck-after-a-moment"],
 )
 def test_a_member_that_stops_catching_up_has_lost_what_it_lacks(monkeypatch, kind, gaps, lost):
     """Otherwise the result would be inconclusive, and a luckier run could replace it in the gate."""

@@ -144,6 +144,7 @@ class FinalRead:
     """For each member, the smallest number of the current key's values that it has lacked while the members disagreed."""
     _caught_up_at: int = field(default=0, init=False)
     """When one of those numbers last fell."""
+    _disagreed_at: int = field(default=0, init=False)
     _deadline: int = field(default=0, init=False)
     _position: int = field(default=0, init=False)
     """The index of the member to ask next, for operations that need only one answer."""
@@ -243,12 +244,16 @@ class FinalRead:
     def _require_time_left(self, key: str, answers: Sequence[_Answer], *, read_at: int) -> None:
         """Raise IncompleteRead if there is no time to read again. ``answers`` are those that were not final."""
         lacking = {one.member: len(self.expected[key] - set(one.values)) for one in answers}
+        if not self._lacking:
+            self._disagreed_at = self.clock.monotonic_ns()
         if fewer := {member: count for member, count in lacking.items() if count < self._lacking.get(member, count + 1)}:
             self._lacking, self._caught_up_at = self._lacking | fewer, self.clock.monotonic_ns()
         if not self.aborted() and self.clock.monotonic_ns() <= self._deadline:
             return
+        # Members may catch up in batches, so the longer they made progress, the longer a pause may be.
+        longest_pause = max(self._patience_ns, 2 * (self._caught_up_at - self._disagreed_at))
         # A `drain` without a `read` may have removed the values that an answer lacks.
-        is_settled = "read" in self.workload.operations and read_at >= self._caught_up_at + self._patience_ns
+        is_settled = "read" in self.workload.operations and read_at >= self._caught_up_at + longest_pause
         sizes = ", ".join(
             f"{one.member} has {format_count(len(one.values), 'value')}"
             + f" ({lacking[one.member]:,} missing)" * bool(lacking[one.member])
