@@ -440,7 +440,7 @@ def share_values(folder: Path) -> None:
 
 @nightly
 @pytest.mark.parametrize(
-    ("version", "code", "message"), [("refuses-reads", 0, "its data was not checked"), ("hides-values", 1, "(7 missing)")]
+    ("version", "code", "message"), [("refuses-reads", 0, "data was not checked on a"), ("hides-values", 1, "(7 missing)")]
 )
 def test_the_final_read_shows_what_a_canary_does_not_return(place, tmp_path, version, code, message):
     """The old member has every value. A replica may refuse reads, so that only gets a note."""

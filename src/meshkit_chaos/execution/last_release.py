@@ -157,7 +157,7 @@ def _with_first_different(
             logger.info(f"skipping the release {tag}, which has the same digest as the new version")
             continue
         if is_checkout:  # the results of `bisect` and `compare` name the release once, and not for each run
-            target = f" to uncommitted changes in {format_list(map(repr, edited))}" if edited else ""
+            target = f"; the checkout has uncommitted changes in {format_list(map(repr, edited))}" if edited else ""
             logger.info(f"upgrading from the release {tag}{target}")
         cached = builds.with_binaries_of(description, commit).binaries
         binaries = {name: cached[name].path for name in build.digests} | settings_of(description, "old").binaries

@@ -249,11 +249,10 @@ def _find_unread_members(record: Record, workload: Workload) -> list[str]:
 
 
 def _describe_unread_upgrades(record: Record, workload: Workload) -> str:
-    """Return a clause if the final read succeeded on none of the members that ended with the new version, or ""."""
+    """Return a clause if the final read did not succeed on members that ended with the new version, or ""."""
     versions = {member: one.version for one in fault_windows(record) if one.version for member in one.members}
-    upgraded = {member for member, version in versions.items() if version == "new"}
-    is_unread = upgraded and upgraded <= set(_find_unread_members(record, workload))
-    return "; no member with the new version answered, so its data was not checked" if is_unread else ""
+    unread = format_list(member for member in _find_unread_members(record, workload) if versions.get(member) == "new")
+    return unread and f"; the new version's data was not checked on {unread}"
 
 
 def _describe_outvoted_members(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:
@@ -327,6 +326,8 @@ def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
     fault += f", and before {format_list(later)}" if later else ""  # a later fault can destroy earlier writes
     if len(operations) == 1 or (begin, begin_side) == (end, end_side):
         return f", {end} {end_side} {fault}"
+    if end_side == "before":
+        begin, end = end, begin  # the smaller duration comes first
     begin += "" if begin_side == end_side else f" {begin_side}"
     return f", all between {begin} and {end} {end_side} {fault}"
 
@@ -342,6 +343,8 @@ def _build_hint(record: Record, workload: Workload, result: HistoryResult, verdi
     """Return the commonest errors if the history lacks evidence, and otherwise how to see the history of a failure."""
     if _is_everything_lost(result):
         return "the final read returned none of the values; check that the workload extracts them correctly"
+    if verdict == "inconclusive" and record.first(ev.SignalReceived):
+        return ""  # the errors did not cause the missing evidence
     if verdict == "inconclusive":
         errors = Counter(read_errors(record.histories[workload.name].splitlines())).most_common(3)
         return "the most frequent errors: " + "; ".join(f"{error} ({count}×)" for error, count in errors) if errors else ""
