@@ -108,11 +108,15 @@ class ScenarioRefused(Struct, frozen=True, kw_only=True, tag_field="kind", tag="
 
 
 class RunEnded(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.ended"):
-    """The log line for a finished run, with its outcome."""
+    """The log line for a finished run, with its outcome.
+
+    ``edited``: the source files that changed in the checkout during the run, and that members may have read.
+    """
 
     scenario: str
     number: int
     outcome: str
+    edited: tuple[str, ...] = ()
 
 
 class InvocationEnded(Struct, frozen=True, kw_only=True, tag_field="kind", tag="invocation.ended"):

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.invocation_event_log import InvocationStarted, RunAnnounced, ScenarioRefused, read_invocation_log
+from meshkit_chaos.campaign.invocation_event_log import (
+    InvocationStarted,
+    RunAnnounced,
+    RunEnded,
+    ScenarioRefused,
+    read_invocation_log,
+)
 from meshkit_chaos.campaign.scenario_loop import RUNS, control_folder
 from meshkit_chaos.errors import JournalDamaged, PluginError, UsageError
 from meshkit_chaos.faults.catalogue import CATALOGUE, plugin_error
@@ -28,12 +34,14 @@ class Results:
     """The results of one invocation: its first log line, its verdict, and the records of its runs.
 
     ``records`` and ``folders`` are in the order of the verdict's runs. A record is None if it is missing or unreadable.
+    ``edited`` has, by scenario, the source files that changed during its runs.
     """
 
     started: InvocationStarted
     verdict: InvocationVerdict
     records: tuple[Record | None, ...]
     folders: tuple[Path, ...]
+    edited: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
 def read_results(out: Path, *, what_if: ScenarioFile | None = None) -> Results:
@@ -64,7 +72,8 @@ def read_results(out: Path, *, what_if: ScenarioFile | None = None) -> Results:
     joined = build_invocation_verdict(
         started.invocation, started.scenarios, verdicts, subject=started.subject, controls=controls
     )
-    return Results(started=started, verdict=joined, records=records, folders=folders)
+    edited = {line.scenario: line.edited for line in lines if isinstance(line, RunEnded) and line.edited}
+    return Results(started=started, verdict=joined, records=records, folders=folders, edited=edited)
 
 
 def require_fault_plugins(records: Iterable[Record | None]) -> None:

@@ -93,7 +93,7 @@ class Campaign:
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
     chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
     ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``uncommitted``, ``edited``, ``directory`` and ``environment_file`` are
-    only recorded in ``InvocationStarted``.
+    only recorded in ``InvocationStarted``, and the result of ``find_edits`` in ``RunEnded``.
     """
 
     out: Path
@@ -124,6 +124,7 @@ class Campaign:
     checkout: str = ""
     uncommitted: bool = False
     edited: tuple[str, ...] = ()
+    find_edits: Callable[[], tuple[str, ...]] = tuple
     directory: str = ""
     environment_file: str = ""
 
@@ -220,7 +221,7 @@ def _run_scenario(campaign: Campaign, scenario: Scenario, log: InvocationLog, cl
         record = read_record(run.folder)
         verdict = judge(record)
         write_verdict(run.folder, verdict)
-        log.append(RunEnded(scenario=scenario.id, number=number, outcome=verdict.outcome))
+        log.append(RunEnded(scenario=scenario.id, number=number, outcome=verdict.outcome, edited=campaign.find_edits()))
         campaign.listener.on_verdict(verdict)
         verdicts.append(verdict)
         scenario_verdicts.append(verdict)

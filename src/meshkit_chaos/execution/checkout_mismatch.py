@@ -17,13 +17,13 @@ from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.native_builds import read_build_report
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
-from meshkit_chaos.gate.system_inputs import named_files_digest
+from meshkit_chaos.gate.system_inputs import list_named_paths, named_files_digest
 from meshkit_chaos.git import git_output, run_git
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.directory_content import find_ignored_paths
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.text_formatting import format_list
 
 
@@ -49,52 +49,73 @@ def has_uncommitted_sources(environment: EnvironmentDescription, commit: str) ->
     """Return whether members may get files that ``commit`` does not have, and warn about them."""
     if not (tree := tree_hash(commit, Path())):
         return False
-    paths = _source_paths(environment)
-    is_edited = _has_changes(paths, tree) or any(map(_has_hidden_edits, paths))
-    if is_edited := is_edited or any(map(list_untracked, filter(Path.is_dir, paths))):
-        logger.warning(f"warning: this run is labelled commit={commit}, but its `binaries` have uncommitted changes")
+    if edited := sorted({file for path in _source_paths(environment) for file in _find_uncommitted_source(path, tree)}):
+        logger.warning(
+            f"warning: this run is labelled commit={commit}, but its `binaries` have uncommitted changes: "
+            f"{_format_paths(edited)}"
+        )
     if files := sorted(set(_find_uncommitted_container_files(environment, tree))):
         logger.warning(
             f"warning: this run is labelled commit={commit}, but its containers may get files that are edited, untracked or "
-            f"ignored by git: {format_list(repr(os.path.relpath(file)) for file in files)}; use a clean checkout"
+            f"ignored by git: {_format_paths(files)}; use a clean checkout"
         )
-    return is_edited or bool(files)
+    return bool(edited or files)
 
 
-def find_edited_sources(environment: EnvironmentDescription, commit: str) -> tuple[str, ...]:
+def find_edited_sources(environment: EnvironmentDescription, commit: str, *, with_binaries: bool = True) -> tuple[str, ...]:
     """Return the members' source files that were edited, added or deleted since ``commit``, except documentation and stamps.
 
-    The test's own files are left out, because the gate has other rules for them.
+    The test's own files are left out, because the gate has other rules for them. Without ``with_binaries``, so are the files
+    that members only get as a copy.
     """
-    if not (tree := tree_hash(commit, Path())):
+    if is_virtual(environment) or not (tree := tree_hash(commit, Path())):
         return ()
     folder, sources = Path(environment.path).parent.resolve(), [path.resolve() for path in _source_paths(environment)]
     project = _find_project_sources(environment)
     copied = {file.resolve() for file in (*project.dockerfiles, *_find_uncommitted_image_sources(project, tree))}
-    mounts = [path.resolve() for path in project.member_mounts]  # their untracked files may be data or certificates
     root = Path(git_output(Path(), "rev-parse", "--show-toplevel")).resolve()
-    has_own_folder = any(path.resolve() in folder.parents for path in (*sources, *project.contexts, *mounts))
+    named = (root / path for path in list_named_paths(environment, tree)) if is_deployed(environment) else ()
+    in_place = [
+        path.resolve() for path in (*project.member_mounts, *named)
+    ]  # their untracked files may be data or certificates
+    has_own_folder = any(path.resolve() in folder.parents for path in (*sources, *project.contexts, *project.member_mounts))
 
     def is_test_file(file: Path) -> bool:
         return file.parent == folder and file not in sources and (has_own_folder or file.suffix in (".yaml", ".yml"))
 
-    def is_source(name: str, *, mounts: Sequence[Path] = ()) -> bool:
+    def is_source(name: str, *, also: Sequence[Path] = ()) -> bool:
         file = root / name
-        is_deployed_file = file in copied or any(map(file.is_relative_to, (*sources, *mounts)))
+        is_deployed_file = file in copied or any(map(file.is_relative_to, (*(sources if with_binaries else ()), *also)))
         return is_deployed_file and not is_test_file(file) and not NOT_READ.fullmatch(name)
 
     names = git_output(root, "--no-optional-locks", "diff", "--name-only", "--no-renames", "-z", tree, "--").split("\0")[:-1]
     tracked = (root / name for name in git_output(root, "ls-files", "-z").split("\0")[:-1] if is_source(name))
     readers = chain([Path(environment.path), *project.dockerfiles], tracked)
     untracked = select_possible_source(root, list(filter(is_source, map(str, list_untracked(root)))), readers)
-    edited = (name for name in (*names, *list_hidden_edits(root)) if is_source(name, mounts=mounts))
+    edited = (name for name in (*names, *list_hidden_edits(root)) if is_source(name, also=in_place))
     changed = sorted({*edited, *untracked})
     # A new `version.py` is more likely forgotten than generated, unlike `_version.py` or `VERSION`.
     new_code = {name for name in untracked if Path(name).suffix not in ("", ".txt", ".json") and Path(name).name[0] != "_"}
-    found = tuple(name for name in changed if name in new_code or not has_only_stamps(root, name, tree))
-    if found:
-        logger.warning(f"warning: the gate will not count a pass, because of {format_list(map(repr, found))}")
-    return found
+    return tuple(name for name in changed if name in new_code or not has_only_stamps(root, name, tree))
+
+
+def warn_about_edits(edited: tuple[str, ...]) -> tuple[str, ...]:
+    """Warn if there are edited source files, and return them."""
+    if edited:
+        logger.warning(f"warning: the gate will not count a pass, because of {format_list(map(repr, edited))}")
+    return edited
+
+
+def _format_paths(paths: Iterable[Path]) -> str:
+    return format_list(repr(os.path.relpath(path)) for path in paths)
+
+
+def _find_uncommitted_source(path: Path, tree: str) -> list[Path]:
+    """Return the edited and untracked files of a source file or directory. Git-ignored files are not part of a build."""
+    if not path.is_dir():
+        return [path] if _has_changes([path], tree) or _has_hidden_edits(path) else []
+    edited = git_output(path, "diff", "--name-only", "--relative", "-z", tree, "--").split("\0")[:-1]
+    return [path / file for file in (*map(Path, (*edited, *list_hidden_edits(path))), *list_untracked(path))]
 
 
 def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str) -> bool:
@@ -135,9 +156,9 @@ def _find_uncommitted_image_sources(project: ProjectSources, tree: str) -> Itera
 
 def _list_uncommitted(directory: Path, tree: str) -> list[Path]:
     """Return the edited, untracked and ignored paths in a directory, relative to it."""
-    edited = git_output(directory, "diff", "--name-only", "--relative", "-z", tree, "--").split("\0")[:-1]
-    ignored = (path.relative_to(directory) for path in find_ignored_paths(directory))
-    return [*map(Path, (*edited, *list_hidden_edits(directory))), *list_untracked(directory), *ignored]
+    return [
+        path.relative_to(directory) for path in (*_find_uncommitted_source(directory, tree), *find_ignored_paths(directory))
+    ]
 
 
 def _source_paths(environment: EnvironmentDescription) -> list[Path]:
@@ -152,5 +173,5 @@ def _has_changes(paths: Iterable[Path], tree: str) -> bool:
     return any(run_git(Path(), "diff", "--quiet", tree, "--", f":(literal){path.resolve()}").returncode == 1 for path in paths)
 
 
-def _has_hidden_edits(path: Path) -> bool:
-    return bool(list_hidden_edits(path)) if path.is_dir() else path.name in list_hidden_edits(path.parent)
+def _has_hidden_edits(file: Path) -> bool:
+    return file.name in list_hidden_edits(file.parent)

@@ -210,6 +210,7 @@ class DeployedRunTarget:
     """An executor of scenario runs that deploys a new environment for each run and removes it afterwards.
 
     ``deploy_error`` is the reason why nothing can be deployed. Each run is then recorded with that reason and not started.
+    ``before_deploying`` may raise CannotRun to reject one run.
     """
 
     def __init__(
@@ -226,6 +227,7 @@ class DeployedRunTarget:
         self.capabilities = capabilities_of(description)
         self._variables = variables
         self._observers = observers
+        self.before_deploying: Callable[[], None] = lambda: None
         self._deploy_error = deploy_error
         self._find_release = find_release
         self._with_release: EnvironmentDescription | CannotRun | None = None
@@ -256,7 +258,9 @@ class DeployedRunTarget:
             driver.require_deployable(self.description)
             self._support_checked = True
         require_supported_faults(plan)
-        self._observers.run_in_process(partial(self._deploy_and_run, self._description_for(plan), plan, run), run)
+        description = self._description_for(plan)  # building a release takes a while
+        self.before_deploying()
+        self._observers.run_in_process(partial(self._deploy_and_run, description, plan, run), run)
 
     def _description_for(self, plan: Plan) -> EnvironmentDescription:
         """Return the environment to deploy. The last release is looked up once, and only if a scenario upgrades from it."""

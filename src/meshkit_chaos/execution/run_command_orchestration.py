@@ -21,7 +21,12 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.shared_template_variables import merged_vars
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
-from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_other_checkout, has_uncommitted_sources
+from meshkit_chaos.execution.checkout_mismatch import (
+    find_edited_sources,
+    find_other_checkout,
+    has_uncommitted_sources,
+    warn_about_edits,
+)
 from meshkit_chaos.execution.environment_lease_holder import HeldLease
 from meshkit_chaos.execution.environment_per_run import (
     DeployedRunTarget,
@@ -160,8 +165,6 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                 signals = until_reported.enter_context(latch_signals())
                 shard = (f"shard:{options.shard}",) if options.shard else ()
                 commit = options.subject.get("commit", "")
-                checkout = find_other_checkout(run_target.description, commit, target.built)
-                uncommitted = not checkout and has_uncommitted_sources(run_target.description, commit)
                 campaign = replace(
                     new_campaign(
                         run_target,
@@ -177,18 +180,37 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     options=tuple(map(redact_text, target.to_arguments())),
                     built_from=portable_path(run_target.description.path) if target.built else "",
                     ci_run=ci_run_url(os.environ),
-                    tree=tree_hash(commit, Path()),
-                    named_files=named_files_digest(run_target.description, commit),
-                    checkout=checkout,
-                    uncommitted=uncommitted,
-                    edited=find_edited_sources(run_target.description, commit) if uncommitted else (),
                     environment_file=portable_path(run_target.description.path),
                     control=options.control,
                     moment=options.moment,
                     stop_reason=signals.stop_reason,
                 )
-                execute_campaign(campaign)
+                execute_campaign(_with_checkout_state(campaign, run_target, commit, built=target.built))
         yield report_results(campaign.out, redactor=run_target.redactor)
+
+
+def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str, *, built: Path | None) -> Campaign:
+    """Record how the checkout differs from the commit in a campaign's label, and watch it for later changes."""
+    if not (tree := tree_hash(commit, Path())):
+        return campaign
+    environment = run_target.description
+    checkout = find_other_checkout(environment, commit, built)
+    checked_out_tree = tree_hash("HEAD", Path()) if checkout else tree
+    campaign = replace(
+        campaign,
+        tree=tree,
+        named_files=named_files_digest(environment, commit),
+        checkout=checkout,
+        uncommitted=not checkout and has_uncommitted_sources(environment, commit),
+        edited=warn_about_edits(find_edited_sources(environment, checked_out_tree)),
+    )
+    if campaign.edited or not isinstance(run_target, DeployedRunTarget):
+        return campaign
+    from meshkit_chaos.execution.checkout_watch import CheckoutWatch  # noqa: PLC0415  # start-up time
+
+    watch = CheckoutWatch(environment, checked_out_tree)
+    run_target.before_deploying = watch.require_unchanged
+    return replace(campaign, find_edits=watch.find_edits_during_run)
 
 
 def new_campaign(

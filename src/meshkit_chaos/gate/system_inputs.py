@@ -91,9 +91,7 @@ def named_files_digest(environment: EnvironmentDescription, revision: str) -> st
     """
     if not (tree := tree_hash(revision, Path())):
         return ""
-    top = Path(git_output(Path(), "rev-parse", "--show-toplevel"))
-    entries = (line.partition("\t") for line in git_output(top, "ls-tree", "-rtz", tree).split("\0") if line)
-    tracked = {path: entry for entry, _, path in entries}
+    top, tracked = _list_tree(tree)
     named = set(_find_named_paths(environment, tracked, top, tree))
     inside = tuple(f"{path}/".removeprefix("./") for path in named)
     links = {path for path, entry in tracked.items() if entry.startswith("120000") and path.startswith(inside)}
@@ -103,6 +101,19 @@ def named_files_digest(environment: EnvironmentDescription, revision: str) -> st
     submodules = ((path, entry) for path, entry in tracked.items() if entry.startswith("160000"))
     objects |= {entry.encode() for path, entry in submodules if any(one.startswith(f"{path}/") for one in inside)}
     return hashlib.sha256(b"\n".join(sorted(objects))).hexdigest()
+
+
+def list_named_paths(environment: EnvironmentDescription, tree: str) -> set[str]:
+    """Return the paths that the members' settings and launcher scripts name, from the repository's root."""
+    top, tracked = _list_tree(tree)
+    return {path for path in _find_named_paths(environment, tracked, top, tree) if not path.startswith("..")}
+
+
+def _list_tree(tree: str) -> tuple[Path, dict[str, str]]:
+    """Return the repository's root, and the mode, type and hash of each path in a tree."""
+    top = Path(git_output(Path(), "rev-parse", "--show-toplevel"))
+    entries = (line.partition("\t") for line in git_output(top, "ls-tree", "-rtz", tree).split("\0") if line)
+    return top, {path: entry for entry, _, path in entries}
 
 
 def _find_named_paths(environment: EnvironmentDescription, tracked: Mapping[str, str], top: Path, tree: str) -> Iterator[str]:

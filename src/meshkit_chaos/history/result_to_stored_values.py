@@ -67,6 +67,7 @@ def _to_past_scenario(
     announced = next((scenario for scenario in results.started.scenarios if scenario.id == repetition.scenario), None)
     known_class = next((run.environment_class for run in runs if run.environment_class), results.started.environment_class)
     context = _build_run_context(results.started, next((records[run.run] for run in runs), None))
+    context = structs.replace(context, edited=context.edited or results.edited.get(repetition.scenario, ()))
     needs_recovery = worst_environment_state(runs) not in ("clean", "untouched")
     return PastScenario(
         invocation=invocation.invocation,
