@@ -13,10 +13,11 @@ nightly = pytest.mark.nightly
 RUN = "run --allow-commands --subject=commit="
 
 
-def write_project(*, change="true", scenarios=("first", "second")):
-    """The member runs the shell command ``change`` in the checkout, as a developer might at that time."""
+def write_project(*, change="true", scenarios=("first", "second"), at_start=False):
+    """The member runs the shell command ``change`` in the checkout when it restarts, as a developer might at that time."""
+    when = "true" if at_start else "test -e started"
     files = {
-        "app/main.sh": f"(cd {Path.cwd()} && {change}); exec sleep 600\n",
+        "app/main.sh": f"{when} && (cd {Path.cwd()} && {change}); touch started; exec sleep 600\n",
         "conf/a.ini": "timeout = 5\n",
         "dist/library": "built",
         "tools/other.sh": "true\n",
@@ -33,6 +34,7 @@ def write_project(*, change="true", scenarios=("first", "second")):
         "binaries": {"app": {"path": "app", "native": "any"}, "dist": {"path": "dist", "native": "any"}},
         "env": {"CONF": "${environment.dir}/conf", "DIST": "${binary.dist}"},
         "command": ["sh", "${binary.app}/main.sh"],
+        "ready": {"command": ["test", "-e", "${member.dir}/started"]},
     }
     scenario = {
         "title": "A member is killed",
@@ -69,6 +71,19 @@ def test_a_scenario_is_not_run_after_its_files_have_changed(team, gate, capsys, 
     assert f"{file!r} changed after this command started" in " ".join(capsys.readouterr().err.split())
     team.git("checkout", "--quiet", "--force", commit)
     assert blocked_scenarios(gate(commit)) == ["second"]
+
+
+@pytest.mark.parametrize(
+    "change", ["echo true >>app/main.sh", "echo rebuilt >dist/library", "rm app/main.sh", "echo >conf/a.ini"]
+)
+def test_a_change_during_the_deployment_gets_no_verdict(team, gate, change):
+    """The members may have got the files from before or after the change."""
+    write_project(change=change, scenarios=["only"], at_start=True)
+    commit = team.push()
+    assert record(RUN + commit) == 2
+    team.git("checkout", "--quiet", ".")
+    decision = gate(commit)
+    assert ([item["code"] for item in decision["items"]], "changed after" in str(decision)) == (["not-run"], True)
 
 
 @nightly

@@ -22,17 +22,17 @@ class CheckoutWatch:
         self._outputs = {path: _read_digest(path) for path in _list_build_outputs(environment)}
 
     def require_unchanged(self) -> None:
-        """Raise CannotRun if a deployment would now get other files."""
+        """Raise CannotRun if a deployment could have got other files by now."""
         rebuilt = (os.path.relpath(path) for path, digest in self._outputs.items() if _read_digest(path) != digest)
         if changed := [*find_edited_sources(self._environment, self._tree), *rebuilt]:
             raise CannotRun(
-                f"{format_list(map(repr, changed))} changed after this command started, so the run would not test the labelled "
+                f"{format_list(map(repr, changed))} changed after this command started, so the run might not test the labelled "
                 "commit",
                 hint="restore the checkout and run the scenario again; to keep working during a run, use `git worktree add`",
             )
 
     def find_edits_during_run(self) -> tuple[str, ...]:
-        """Return the edited files that members may have read after their deployment began, and warn about them."""
+        """Return the edited files that members may have read after their deployment, and warn about them."""
         return warn_about_edits(find_edited_sources(self._environment, self._tree, with_binaries=False))
 
 

@@ -195,6 +195,7 @@ class TargetOrderFields(TypedDict):
     environment_id: str
     environment_folder: str
     collect_logs: NotRequired[CollectLogs]
+    check_deployed: NotRequired[Callable[[], None] | None]
     redactor: NotRequired[Redactor]
     leases: NotRequired[tuple[int, ...]]
     follow_up: NotRequired[FollowUpCommand]
@@ -210,7 +211,8 @@ class DeployedRunTarget:
     """An executor of scenario runs that deploys a new environment for each run and removes it afterwards.
 
     ``deploy_error`` is the reason why nothing can be deployed. Each run is then recorded with that reason and not started.
-    ``before_deploying`` may raise CannotRun to reject one run.
+    ``check_sources`` may raise CannotRun to reject one run. It is called before the deployment, and again once the members have
+    their files.
     """
 
     def __init__(
@@ -227,7 +229,7 @@ class DeployedRunTarget:
         self.capabilities = capabilities_of(description)
         self._variables = variables
         self._observers = observers
-        self.before_deploying: Callable[[], None] = lambda: None
+        self.check_sources: Callable[[], None] | None = None
         self._deploy_error = deploy_error
         self._find_release = find_release
         self._with_release: EnvironmentDescription | CannotRun | None = None
@@ -258,9 +260,9 @@ class DeployedRunTarget:
             driver.require_deployable(self.description)
             self._support_checked = True
         require_supported_faults(plan)
-        description = self._description_for(plan)  # building a release takes a while
-        self.before_deploying()
-        self._observers.run_in_process(partial(self._deploy_and_run, description, plan, run), run)
+        if self.check_sources is not None:
+            self.check_sources()
+        self._observers.run_in_process(partial(self._deploy_and_run, self._description_for(plan), plan, run), run)
 
     def _description_for(self, plan: Plan) -> EnvironmentDescription:
         """Return the environment to deploy. The last release is looked up once, and only if a scenario upgrades from it."""
@@ -290,6 +292,7 @@ class DeployedRunTarget:
             environment_id=self.description.name,
             environment_folder="environment",
             collect_logs=lambda: driver.collect_logs(environment, run.folder / LOGS),
+            check_deployed=self.check_sources,
             redactor=self.redactor,
         )
         asyncio.run(run_and_close(run_request, clock))

@@ -209,7 +209,7 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
     from meshkit_chaos.execution.checkout_watch import CheckoutWatch  # noqa: PLC0415  # start-up time
 
     watch = CheckoutWatch(environment, checked_out_tree)
-    run_target.before_deploying = watch.require_unchanged
+    run_target.check_sources = watch.require_unchanged
     return replace(campaign, find_edits=watch.find_edits_during_run)
 
 

@@ -77,7 +77,7 @@ def _without_uncommitted_edits(evidence: Evidence) -> Evidence:
             evidence = disown_results(evidence, name, edited, used=used)
     passes = ((name, one) for name, results in evidence.tested.items() for one in results if one.verdict == "pass")
     if names := format_list(dict.fromkeys(name for name, one in passes if one.context.uncommitted)):
-        remark = f"{names} ran with uncommitted files that the gate tolerates, such as version stamps, logs or ignored files"
+        remark = f"{names} ran with uncommitted files that the gate tolerates, such as version stamps, logs or scenario files"
         return structs.replace(evidence, other_settings=(*evidence.other_settings, remark))
     return evidence
 
