@@ -9,7 +9,7 @@ from gate_commands import record
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
-from meshkit_chaos.execution.checkout_mismatch import find_edited_sources
+from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_other_checkout
 from meshkit_chaos.input_files import load_environment_file
 
 pytestmark = pytest.mark.slow
@@ -163,3 +163,43 @@ def test_new_files_at_the_root_are_source_only_if_something_names_them(team):
         file.write_text("true")
     edited = find_edited_sources(load_environment_file(Path("lab.yaml")), commit)
     assert edited == ("app/new.sh", "launch.sh", "plugins/first.sh")
+
+
+@pytest.mark.parametrize(
+    ("links", "edited", "is_used"),
+    [
+        ({"conf/a.ini": "../shared/a.ini"}, "shared/a.ini", True),
+        ({"conf/a.ini": "../shared/a.ini"}, "shared/b.ini", False),
+        ({"app/package": "../shared"}, "shared/b.ini", True),
+        ({"app/package": "../lib", "lib/a.ini": "../shared/a.ini"}, "shared/a.ini", True),
+        ({"conf/a.ini": "../lib/current", "lib/current": "../shared/a.ini"}, "lib/current", True),
+        ({"conf/a.ini": "../lib/dir/a.ini", "lib/dir": "../shared"}, "shared/a.ini", True),
+        ({"conf/a.ini": "../lib/dir/a.ini", "lib/dir": "../shared"}, "lib/dir", True),
+        ({"conf/loop": "loop", "conf/up": ".", "conf/broken": "../none"}, "shared/a.ini", False),
+    ],
+)
+def test_a_change_behind_a_symbolic_link_is_noticed(team, links, edited, is_used):
+    """That holds for an uncommitted edit, and for a checkout of the commit that has it. A link can be edited too."""
+    write_project(broken="")
+    for name in ("shared/a.ini", "shared/b.ini", *links):
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).symlink_to(links[name]) if name in links else Path(name).write_text(name)
+    commit = team.push()
+    Path(edited).unlink()
+    Path(edited).symlink_to("../shared/b.ini") if edited in links else Path(edited).write_text("new")
+    environment = load_environment_file(Path("lab.yaml"))
+    assert find_edited_sources(environment, commit) == (edited,) * is_used
+    fixed = team.push()
+    assert find_other_checkout(environment, commit, None) == fixed * is_used
+
+
+def test_an_edit_in_a_submodule_is_noticed(team):
+    """The source directory is only a part of the submodule."""
+    write_project(broken="")
+    team.push()
+    team.git("-c", "protocol.file.allow=always", "submodule", "--quiet", "add", str(Path.cwd()), "vendor")
+    Path("lab.yaml").write_text(ENVIRONMENT.replace("path: app", "path: vendor/app"))
+    commit, environment = team.push(), load_environment_file(Path("lab.yaml"))
+    assert find_edited_sources(environment, commit) == ()
+    Path("vendor/app/main.sh").write_text("true")
+    assert find_edited_sources(environment, commit) == ("vendor",)

@@ -11,6 +11,7 @@ from pathlib import Path
 from meshkit_chaos.commit_builds.docker_contexts import is_excluded, list_copy_sources, matches_path
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, read_small_text
+from meshkit_chaos.commit_builds.symbolic_links import real_location, with_link_targets
 from meshkit_chaos.commit_builds.untracked_files import list_untracked, select_possible_source
 from meshkit_chaos.commit_builds.version_stamps import has_only_stamps
 from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
@@ -70,22 +71,24 @@ def find_edited_sources(environment: EnvironmentDescription, commit: str, *, wit
     """
     if is_virtual(environment) or not (tree := tree_hash(commit, Path())):
         return ()
-    folder, sources = Path(environment.path).parent.resolve(), [path.resolve() for path in _source_paths(environment)]
+    folder, sources = Path(environment.path).parent.resolve(), _source_paths(environment)
     project = _find_project_sources(environment)
     copied = {file.resolve() for file in (*project.dockerfiles, *_find_uncommitted_image_sources(project, tree))}
     root = Path(git_output(Path(), "rev-parse", "--show-toplevel")).resolve()
     named = (root / path for path in list_named_paths(environment, tree)) if is_deployed(environment) else ()
-    in_place = [
-        path.resolve() for path in (*project.member_mounts, *named)
-    ]  # their untracked files may be data or certificates
-    has_own_folder = any(path.resolve() in folder.parents for path in (*sources, *project.contexts, *project.member_mounts))
+    in_place = with_link_targets([*project.member_mounts, *named])  # their untracked files may be data or certificates
+    has_own_folder = any(
+        real_location(path) in folder.parents for path in (*sources, *project.contexts, *project.member_mounts)
+    )
 
     def is_test_file(file: Path) -> bool:
         return file.parent == folder and file not in sources and (has_own_folder or file.suffix in (".yaml", ".yml"))
 
     def is_source(name: str, *, also: Sequence[Path] = ()) -> bool:
         file = root / name
-        is_deployed_file = file in copied or any(map(file.is_relative_to, (*(sources if with_binaries else ()), *also)))
+        used = (*(sources if with_binaries else ()), *also)
+        # Git reports a change in a submodule under the submodule's path.
+        is_deployed_file = file in copied or any(file.is_relative_to(one) or one.is_relative_to(file) for one in used)
         return is_deployed_file and not is_test_file(file) and not NOT_READ.fullmatch(name)
 
     names = git_output(root, "--no-optional-locks", "diff", "--name-only", "--no-renames", "-z", tree, "--").split("\0")[:-1]
@@ -112,7 +115,7 @@ def _format_paths(paths: Iterable[Path]) -> str:
 
 def _find_uncommitted_source(path: Path, tree: str) -> list[Path]:
     """Return the edited and untracked files of a source file or directory. Git-ignored files are not part of a build."""
-    if not path.is_dir():
+    if path.is_symlink() or not path.is_dir():
         return [path] if _has_changes([path], tree) or _has_hidden_edits(path) else []
     edited = git_output(path, "diff", "--name-only", "--relative", "-z", tree, "--").split("\0")[:-1]
     return [path / file for file in (*map(Path, (*edited, *list_hidden_edits(path))), *list_untracked(path))]
@@ -124,7 +127,7 @@ def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str)
         return True
     project = _find_project_sources(environment)
     built = (*project.contexts, *project.dockerfiles) if project.built_members else ()
-    return _has_changes((*_source_paths(environment), *built, *project.member_mounts), tree)
+    return _has_changes((*_source_paths(environment), *built, *with_link_targets(project.member_mounts)), tree)
 
 
 def _find_project_sources(environment: EnvironmentDescription) -> ProjectSources:
@@ -156,21 +159,22 @@ def _find_uncommitted_image_sources(project: ProjectSources, tree: str) -> Itera
 
 def _list_uncommitted(directory: Path, tree: str) -> list[Path]:
     """Return the edited, untracked and ignored paths in a directory, relative to it."""
-    return [
-        path.relative_to(directory) for path in (*_find_uncommitted_source(directory, tree), *find_ignored_paths(directory))
-    ]
+    real = directory.resolve()
+    return [path.relative_to(real) for path in (*_find_uncommitted_source(real, tree), *find_ignored_paths(real))]
 
 
 def _source_paths(environment: EnvironmentDescription) -> list[Path]:
-    """Return the files and directories under ``binaries`` that the system uses without a build."""
+    """Return the files and directories under ``binaries`` that the system uses without a build, with their links' targets."""
     used, folder = binaries_used_by(*environment.members, *environment.dependencies), Path(environment.path).parent
     sources = (one for name, one in environment.binaries.items() if name in used and not one.build)
-    return [folder / expand_variables(environment, one.path) for one in sources]
+    return with_link_targets(folder / expand_variables(environment, one.path) for one in sources)
 
 
 def _has_changes(paths: Iterable[Path], tree: str) -> bool:
     """Return whether tracked files differ from a tree. Each path has its own query, because one may be outside the checkout."""
-    return any(run_git(Path(), "diff", "--quiet", tree, "--", f":(literal){path.resolve()}").returncode == 1 for path in paths)
+    return any(
+        run_git(Path(), "diff", "--quiet", tree, "--", f":(literal){real_location(path)}").returncode == 1 for path in paths
+    )
 
 
 def _has_hidden_edits(file: Path) -> bool:
