@@ -394,6 +394,8 @@ class FaultExecutor:
             already = f"; already down: {', '.join(sorted(down))}" if down else ""
             if scope := CATALOGUE[node.step.fault].drains:
                 already += f"; {node.step.fault} evicts all members that share a {scope} with its target"
+            elif node.step.target.role and count == available > 1:
+                already += f"; {available} members have the role {node.step.target.role} at this time"
             raise EnvironmentProblem(
                 f"{newly_affected} more members would exceed the blast radius of {self._plan.blast_radius} "
                 f"({max(0, free - len(down))} left{already})"
