@@ -52,6 +52,13 @@ def test_faults_that_begin_at_once_hit_different_members(tmp_path: Path, seed: i
     assert ran.verdict.outcome == "completed"
 
 
+def test_a_role_that_exceeds_the_blast_radius_is_named(tmp_path: Path) -> None:
+    """Two holders of a role may be the real finding, such as two leaders."""
+    environment = ENVIRONMENT.replace("equals_path: header.member_id", "equals_path: leader")  # every member claims it
+    ran = run_virtual(tmp_path / "run", environment=environment)
+    assert "3 members have the role leader" in ran.record.first(ev.FaultFailed)[1].reason
+
+
 def test_a_fault_that_would_exceed_the_blast_radius_is_not_injected(tmp_path: Path) -> None:
     """With two parallel faults and a blast radius of one, the second is never injected and the run is invalid."""
     ran = run_virtual(tmp_path / "run", scenario_file_text(scenario_text(steps=PARALLEL)))
