@@ -105,7 +105,9 @@ def find_edited_sources(environment: EnvironmentDescription, commit: str, *, wit
 def warn_about_edits(edited: tuple[str, ...]) -> tuple[str, ...]:
     """Warn if there are edited source files, and return them."""
     if edited:
-        logger.warning(f"warning: the gate will not count a pass, because of {format_list(map(repr, edited))}")
+        logger.warning(
+            f"warning: the gate will not count a pass, because of {format_list(map(repr, edited))}; a failure still blocks"
+        )
     return edited
 
 

@@ -326,7 +326,7 @@ def _format_value(value: Any) -> str:
     """Format a scenario value for a human-readable description of a change."""
     if isinstance(value, Duration):
         return format_duration(value.ns)
-    if value is None or value is UNSET or value == ():
+    if value is None or value is UNSET or value in ((), ""):
         return "none"
     if isinstance(value, tuple):
         return ", ".join(map(_format_value, value))
