@@ -23,6 +23,8 @@ FOREIGN_CGROUP_REASON = (
 )
 # Tests of real systems load the machine for each other, but still expect verdicts.
 os.environ["MESHKIT_CHAOS_MACHINE"] = "ignored"
+for marker in ("CI", "GITHUB_RUN_ID"):  # a run in a CI job may have uncommitted settings; a test that needs one sets these
+    os.environ.pop(marker, None)
 
 settings.register_profile("chaos", derandomize=True, deadline=None, max_examples=examples(100))
 settings.load_profile("chaos")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from gate_commands import record
+from gate_commands import follow, record
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
@@ -142,14 +142,32 @@ def test_an_edit_that_git_hides_does_not_count_either(team, gate, flag):
 
 
 @pytest.mark.nightly
-def test_a_failure_with_uncommitted_edits_names_them(team, gate):
-    """It still blocks, but the reader must not look for the bug in the commit."""
+def test_a_failure_with_uncommitted_edits_blocks_until_a_clean_run(team, gate):
+    """The clean run's digests prove that another build failed."""
     write_project(broken="")
     commit = team.push()
     write_project(broken="conf")
     assert record(RUN + commit) == 1
     decision = gate(commit)
     assert (decision["open"], "failed with uncommitted changes in 'conf/main.sh'" in str(decision)) == (False, True)
+    team.git("stash", "--quiet")
+    assert follow(decision) == 0
+    decision = gate(commit)
+    assert (decision["open"], "that failure does not count" in str(decision["notes"])) == (True, True)
+
+
+@pytest.mark.nightly
+def test_a_failure_of_the_builds_binaries_blocks_despite_edited_settings(team, gate):
+    """The edit may only have exposed a bug, as more logging can."""
+    write_project(broken="")
+    Path("conf/main.sh").write_text(f'test -n "$DEBUG" && {BUG}')
+    commit = team.push()
+    Path("lab.yaml").write_text(ENVIRONMENT.replace("env: {", "env: {DEBUG: '1', "))
+    assert record(RUN + commit) == 1
+    team.git("checkout", "--quiet", ".")
+    assert record(RUN + commit) == 0
+    decision = gate(commit)
+    assert (decision["open"], "that run deployed this build's binaries" in str(decision)) == (False, True)
 
 
 def test_new_files_at_the_root_are_source_only_if_something_names_them(team):

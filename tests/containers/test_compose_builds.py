@@ -148,6 +148,17 @@ def test_a_labelled_run_warns_about_uncommitted_files_in_its_containers(tmp_path
     assert edited == (file,) * (file in ("app/serve.sh", "app/new.py", "conf/a", "Dockerfile"))
 
 
+@pytest.mark.parametrize("file", ["compose.yaml", ".env", "node.yaml"])
+def test_an_edited_compose_file_is_a_setting(tmp_path, monkeypatch, file):
+    """So are its variables and a mounted file, although they lie beside the environment file."""
+    write_project(tmp_path / "files", TWO_MEMBER_MESH, "services: {node: {image: a, volumes: ['./node.yaml:/node.yaml']}}")
+    files = {".env": "A=1", "node.yaml": "version: 1"}
+    monkeypatch.chdir(MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files).folder)
+    Path(file).write_text(Path(file).read_text() + "\n# edited")
+    environment = load_environment_if_valid(Path("mesh.yaml"))
+    assert [find_edited_sources(environment, "HEAD", with_settings=one) for one in (True, False)] == [(file,), ()]
+
+
 @pytest.mark.nightly
 @pytest.mark.parametrize("settings", ["", "env_file: untracked.env"])
 @pytest.mark.parametrize("is_newer", [False, True])

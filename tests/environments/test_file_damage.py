@@ -29,6 +29,15 @@ def test_nothing_outside_the_members_own_files_is_damaged(tmp_path, damage, path
     assert [file.read_text() for file in outside.iterdir()] == ["kept", "kept"]
 
 
+def test_the_reason_for_each_spared_file_is_reported(tmp_path):
+    """An empty file needs a workload first, whereas a linked one can never be damaged."""
+    (tmp_path / "empty.wal").touch()
+    (tmp_path / "linked.wal").write_text("data")
+    (tmp_path / "backup").hardlink_to(tmp_path / "linked.wal")
+    _, reason = damage_file(tmp_path, FileDamage(path="*.wal", damage="truncate"))
+    assert reason.endswith("no data to damage in 'empty.wal'; a hard link may lead outside the directory from 'linked.wal'")
+
+
 @pytest.mark.parametrize("damage", KINDS)
 def test_the_seed_chooses_the_damage_within_the_used_part(tmp_path, damage):
     """Exactly one file changes before its preallocated zeros, it is named, and the same seed repeats the damage."""

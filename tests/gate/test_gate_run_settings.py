@@ -140,8 +140,9 @@ def test_decision_notes_a_variable_that_overrides_the_file(tmp_path, monkeypatch
 
 
 def test_the_decision_shows_settings_that_were_never_committed(tmp_path, monkeypatch, golden):
-    """A pass with uncommitted settings counts, with a note, because a pipeline may fill in the file before it runs."""
+    """A CI job's pass with uncommitted settings counts, with a note, because a pipeline may fill in the file before it runs."""
     start_repository(tmp_path, monkeypatch)
+    monkeypatch.setenv("CI", "true")
     replace_in_file("mesh.yaml", "rejoin: 200ms", "rejoin: 100ms")
     imported_run()
     assert gate_decision()["open"]

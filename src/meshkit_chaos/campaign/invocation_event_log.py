@@ -52,6 +52,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``checkout``: the commit whose binaries or files were deployed, if that is known to differ from the subject's.
     ``uncommitted``: members may have got source files that are not in the subject's commit.
     ``edited``: those of them that look like source code, and differ in more than version stamps.
+    ``edited_settings``: the environment, Compose and configuration files with uncommitted settings. Empty in a CI job.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
 
@@ -81,6 +82,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     checkout: str = ""
     uncommitted: bool = False
     edited: tuple[str, ...] = ()
+    edited_settings: tuple[str, ...] = ()
 
     @property
     def env_option(self) -> str:

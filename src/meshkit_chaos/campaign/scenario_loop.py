@@ -92,8 +92,8 @@ class Campaign:
     ``stop_reason`` is called before each run, and returns a reason to stop or an empty string. ``previous_ids`` maps the id of
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
     chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
-    ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``uncommitted``, ``edited``, ``directory`` and ``environment_file`` are
-    only recorded in ``InvocationStarted``, and the result of ``find_edits`` in ``RunEnded``.
+    ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``uncommitted``, ``edited``, ``edited_settings``, ``directory`` and
+    ``environment_file`` are only recorded in ``InvocationStarted``, and the result of ``find_edits`` in ``RunEnded``.
     """
 
     out: Path
@@ -124,6 +124,7 @@ class Campaign:
     checkout: str = ""
     uncommitted: bool = False
     edited: tuple[str, ...] = ()
+    edited_settings: tuple[str, ...] = ()
     find_edits: Callable[[], tuple[str, ...]] = tuple
     directory: str = ""
     environment_file: str = ""
@@ -170,6 +171,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         checkout=campaign.checkout,
         uncommitted=campaign.uncommitted,
         edited=campaign.edited,
+        edited_settings=campaign.edited_settings,
         out=str(campaign.out),
         environment_file=campaign.environment_file,
         scripts=read_script_digests(campaign.scenarios, campaign.environment),

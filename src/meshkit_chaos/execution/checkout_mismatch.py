@@ -16,6 +16,7 @@ from meshkit_chaos.commit_builds.untracked_files import list_untracked, select_p
 from meshkit_chaos.commit_builds.version_stamps import has_only_stamps
 from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.execution.edited_settings import is_configuration
 from meshkit_chaos.execution.native_builds import read_build_report
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
 from meshkit_chaos.gate.system_inputs import list_named_paths, named_files_digest
@@ -63,11 +64,14 @@ def has_uncommitted_sources(environment: EnvironmentDescription, commit: str) ->
     return bool(edited or files)
 
 
-def find_edited_sources(environment: EnvironmentDescription, commit: str, *, with_binaries: bool = True) -> tuple[str, ...]:
+def find_edited_sources(
+    environment: EnvironmentDescription, commit: str, *, with_binaries: bool = True, with_settings: bool = False
+) -> tuple[str, ...]:
     """Return the members' source files that were edited, added or deleted since ``commit``, except documentation and stamps.
 
     The test's own files are left out, because the gate has other rules for them. Without ``with_binaries``, so are the files
-    that members only get as a copy.
+    that members only get as a copy. ``with_settings`` adds the Compose files, and the members' configuration files that lie
+    among the test's own files.
     """
     if is_virtual(environment) or not (tree := tree_hash(commit, Path())):
         return ()
@@ -81,8 +85,11 @@ def find_edited_sources(environment: EnvironmentDescription, commit: str, *, wit
         real_location(path) in folder.parents for path in (*sources, *project.contexts, *project.member_mounts)
     )
 
+    settings = {*in_place, *with_link_targets(project.inputs)} if with_settings else set()
+
     def is_test_file(file: Path) -> bool:
-        return file.parent == folder and file not in sources and (has_own_folder or file.suffix in (".yaml", ".yml"))
+        is_exempt = file.parent == folder and file not in sources and (has_own_folder or file.suffix in (".yaml", ".yml"))
+        return is_exempt and not (with_settings and is_configuration(file, environment, is_among_source=not has_own_folder))
 
     def is_source(name: str, *, also: Sequence[Path] = ()) -> bool:
         file = root / name
@@ -95,7 +102,7 @@ def find_edited_sources(environment: EnvironmentDescription, commit: str, *, wit
     tracked = (root / name for name in git_output(root, "ls-files", "-z").split("\0")[:-1] if is_source(name))
     readers = chain([Path(environment.path), *project.dockerfiles], tracked)
     untracked = select_possible_source(root, list(filter(is_source, map(str, list_untracked(root)))), readers)
-    edited = (name for name in (*names, *list_hidden_edits(root)) if is_source(name, also=in_place))
+    edited = (name for name in (*names, *list_hidden_edits(root)) if root / name in settings or is_source(name, also=in_place))
     changed = sorted({*edited, *untracked})
     # A new `version.py` is more likely forgotten than generated, unlike `_version.py` or `VERSION`.
     new_code = {name for name in untracked if Path(name).suffix not in ("", ".txt", ".json") and Path(name).name[0] != "_"}
@@ -106,7 +113,8 @@ def warn_about_edits(edited: tuple[str, ...]) -> tuple[str, ...]:
     """Warn if there are edited source files, and return them."""
     if edited:
         logger.warning(
-            f"warning: the gate will not count a pass, because of {format_list(map(repr, edited))}; a failure still blocks"
+            f"warning: the gate will not count a pass, because of {format_list(map(repr, edited))}; "
+            "a failure blocks the commit at least until it has run from a clean checkout"
         )
     return edited
 

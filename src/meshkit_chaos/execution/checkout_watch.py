@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from functools import partial
 from pathlib import Path
 
 from meshkit_chaos.errors import CannotRun, UsageError
@@ -17,14 +18,14 @@ from meshkit_chaos.text_formatting import format_list
 class CheckoutWatch:
     """Compares the members' files with a git tree, and their build outputs with those that existed at the start."""
 
-    def __init__(self, environment: EnvironmentDescription, tree: str) -> None:
-        self._environment, self._tree = environment, tree
+    def __init__(self, environment: EnvironmentDescription, tree: str, *, with_settings: bool = False) -> None:
+        self._find_edits = partial(find_edited_sources, environment, tree, with_settings=with_settings)
         self._outputs = {path: _read_digest(path) for path in _list_build_outputs(environment)}
 
     def require_unchanged(self) -> None:
         """Raise CannotRun if a deployment could have got other files by now."""
         rebuilt = (os.path.relpath(path) for path, digest in self._outputs.items() if _read_digest(path) != digest)
-        if changed := [*find_edited_sources(self._environment, self._tree), *rebuilt]:
+        if changed := [*self._find_edits(), *rebuilt]:
             raise CannotRun(
                 f"{format_list(map(repr, changed))} changed after this command started, so the run might not test the labelled "
                 "commit",
@@ -33,7 +34,7 @@ class CheckoutWatch:
 
     def find_edits_during_run(self) -> tuple[str, ...]:
         """Return the edited files that members may have read after their deployment, and warn about them."""
-        return warn_about_edits(find_edited_sources(self._environment, self._tree, with_binaries=False))
+        return warn_about_edits(self._find_edits(with_binaries=False))
 
 
 def _list_build_outputs(environment: EnvironmentDescription) -> list[Path]:

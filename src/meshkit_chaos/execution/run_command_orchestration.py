@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.ci_run_url import ci_run_url
+from meshkit_chaos.campaign.ci_run_url import ci_run_url, is_ci_job
 from meshkit_chaos.campaign.invocation_event_log import LOG
 from meshkit_chaos.campaign.scenario_loop import Campaign, CampaignListener, run_campaign
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
@@ -27,6 +27,7 @@ from meshkit_chaos.execution.checkout_mismatch import (
     has_uncommitted_sources,
     warn_about_edits,
 )
+from meshkit_chaos.execution.edited_settings import find_edited_environment_files, warn_about_settings
 from meshkit_chaos.execution.environment_lease_holder import HeldLease
 from meshkit_chaos.execution.environment_per_run import (
     DeployedRunTarget,
@@ -196,19 +197,24 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
     environment = run_target.description
     checkout = find_other_checkout(environment, commit, built)
     checked_out_tree = tree_hash("HEAD", Path()) if checkout else tree
+    with_settings = not is_ci_job(os.environ)
+    changed = find_edited_sources(environment, checked_out_tree, with_settings=with_settings)
+    edited = find_edited_sources(environment, checked_out_tree) if changed and with_settings else changed
+    environment_files = find_edited_environment_files(environment, checked_out_tree) if with_settings else ()
     campaign = replace(
         campaign,
         tree=tree,
         named_files=named_files_digest(environment, commit),
         checkout=checkout,
         uncommitted=not checkout and has_uncommitted_sources(environment, commit),
-        edited=warn_about_edits(find_edited_sources(environment, checked_out_tree)),
+        edited=warn_about_edits(edited),
+        edited_settings=warn_about_settings(tuple(sorted({*changed, *environment_files} - {*edited}))),
     )
-    if campaign.edited or not isinstance(run_target, DeployedRunTarget):
+    if edited or not isinstance(run_target, DeployedRunTarget):
         return campaign
     from meshkit_chaos.execution.checkout_watch import CheckoutWatch  # noqa: PLC0415  # start-up time
 
-    watch = CheckoutWatch(environment, checked_out_tree)
+    watch = CheckoutWatch(environment, checked_out_tree, with_settings=with_settings and not changed)
     run_target.check_sources = watch.require_unchanged
     return replace(campaign, find_edits=watch.find_edits_during_run)
 

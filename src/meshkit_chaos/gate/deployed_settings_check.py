@@ -1,8 +1,8 @@
 """The check that a build's recorded runs used the settings in the build's own environment file.
 
 The gate cannot verify ``--subject commit=…``, but a record holds the environment that was deployed. A pass with the settings,
-binaries or files of another commit does not count. Any other difference, such as ``--var``, is the operator's choice, and the
-decision shows it.
+binaries or files of another commit, or with uncommitted ones, does not count. Any other difference, such as ``--var``, is the
+operator's choice, and the decision shows it.
 """
 
 from __future__ import annotations
@@ -15,9 +15,15 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.gate.environment_file_diff import changed_settings, may_need_settings, runs_same_programs
+from meshkit_chaos.clock import format_utc_minute
+from meshkit_chaos.gate.environment_file_diff import (
+    changed_settings,
+    may_need_settings,
+    runs_same_programs,
+    without_run_options,
+)
 from meshkit_chaos.gate.evidence_collection import Evidence
-from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure
+from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure, ran_other_binaries
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
@@ -36,7 +42,7 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
     """
     if policy.match != "commit":
         return evidence
-    evidence = _without_uncommitted_edits(evidence)
+    evidence = _without_failures_of_edited_binaries(_without_uncommitted_edits(evidence, policy, sources))
     if (files := evidence.files) is None:
         return evidence
     tooling = (overrides_file, policy.path.partition(" at ")[0], PROJECT_FILE, *(one.file for one in files.defined))
@@ -69,17 +75,40 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
     )
 
 
-def _without_uncommitted_edits(evidence: Evidence) -> Evidence:
-    """Disown the results of edited source. Other uncommitted files get a remark, because release jobs stamp a version."""
+def _without_uncommitted_edits(evidence: Evidence, policy: Policy, sources: ScenarioSources) -> Evidence:
+    """Disown the results of edited source or settings. Other uncommitted files get a remark, because jobs stamp a version."""
+
+    def is_edited(result: PastScenario) -> bool:
+        if result.context.edited or not result.context.edited_settings:
+            return bool(result.context.edited)
+        run = _compare_settings(evidence, sources, result, listed=policy.environments.paths)
+        return run is None or not (run.needs_edit or run.source_of_settings(sources))  # the caller names that source
+
     for name, results in evidence.tested.items():
-        if edited := tuple(one for one in results if one.verdict in ("pass", "fail") and one.context.edited):
-            used = f"uncommitted changes in {format_list(map(repr, edited[0].context.edited))}"
-            evidence = disown_results(evidence, name, edited, used=used)
+        for result in [one for one in reversed(results) if one.verdict in ("pass", "fail") and is_edited(one)]:
+            evidence = disown_results(evidence, name, (result,), used=result.context.describe_edits())
     passes = ((name, one) for name, results in evidence.tested.items() for one in results if one.verdict == "pass")
     if names := format_list(dict.fromkeys(name for name, one in passes if one.context.uncommitted)):
         remark = f"{names} ran with uncommitted files that the gate tolerates, such as version stamps, logs or scenario files"
         return structs.replace(evidence, other_settings=(*evidence.other_settings, remark))
     return evidence
+
+
+def _without_failures_of_edited_binaries(evidence: Evidence) -> Evidence:
+    """Remove each failure of uncommitted work once the digests of a clean run prove that it tested another build."""
+    against, remarks = {}, list[str]()
+    for name, failures in evidence.against.items():
+        clean = [one for one in evidence.tested.get(name, ()) if not one.context.edited_files and not one.context.checkout]
+        edited = (one for one in failures if one.result.context.edited_files and not one.of_other_commit)
+        cleared = [one for one in edited if ran_other_binaries(one.result, clean)]
+        if kept := tuple(one for one in failures if one not in cleared):
+            against[name] = kept
+        remarks += (
+            f"{name} failed at {format_utc_minute(one.result.at)} with {one.result.context.describe_edits()}; that failure "
+            "does not count, because it ran other binaries than this commit's"
+            for one in cleared
+        )
+    return structs.replace(evidence, against=against, other_settings=(*evidence.other_settings, *dict.fromkeys(remarks)))
 
 
 def _without_other_checkouts(evidence: Evidence, sources: ScenarioSources, *, ignored: set[str]) -> Evidence:
@@ -186,14 +215,19 @@ class _SettingsComparison:
     def changed(self) -> tuple[str, ...]:
         """The keys in which the environment file that the run used differs from the build's own environment file."""
         compare = _file_differences if self.swapped else changed_settings
-        return compare(self.own, _without_run_options(self.ran, self.own))
+        return compare(self.own, without_run_options(self.ran, self.own))
+
+    @property
+    def needs_edit(self) -> bool:
+        """Whether the required scenarios need something that the build's file lacks, and that can explain other settings."""
+        missing = (key for one in self.required for key in one.lacks)
+        return may_need_settings(missing, self.own, without_run_options(self.ran, self.own))
 
     def source_of_settings(self, sources: ScenarioSources) -> str:
         """Name the file and commit whose settings the run used instead of the build's. Empty if git has no such file."""
         if self.changed and self.swapped:
             return self.ran.path
-        missing = (key for one in self.required for key in one.lacks)
-        if not self.changed or may_need_settings(missing, self.own, _without_run_options(self.ran, self.own)):
+        if not self.changed or self.needs_edit:
             return ""
         paths = dict.fromkeys((self.own.path, *(one.environment for one in self.required)))
         histories = [list(sources.versions(path)) for path in paths]
@@ -205,7 +239,7 @@ class _SettingsComparison:
         ):
             later_paths = (os.path.normpath(self.ran.path), *(later.path for _, later in changes if later is not None))
             versions += chain.from_iterable(sources.versions(path) for path in dict.fromkeys(later_paths) if path not in paths)
-        used = ((commit, one) for commit, one in versions if not changed_settings(one, _without_run_options(self.ran, one)))
+        used = ((commit, one) for commit, one in versions if not changed_settings(one, without_run_options(self.ran, one)))
         return next((f"{one.path} of commit {commit[:12]}" for commit, one in used), "")
 
     def describe_differences(self) -> Iterator[str]:
@@ -232,7 +266,7 @@ def _compare_settings(
     names = (result.scenario, *evidence.names.get(result.scenario, ()))
     defined = [one for one in evidence.files.defined if one.scenario.id in names]
     by_default = record.default_environment and os.path.normpath(ran.path) not in listed  # a listed file counts as itself
-    if own is not None and by_default and (swapped := _compare_swapped(ran, own.path, defined, sources)):
+    if by_default and (swapped := _compare_swapped(ran, os.path.normpath(ran.path), defined, sources)):
         return swapped
     if (own := own or sources.before_rename(os.path.normpath(ran.path))) is None:
         paths = (one.built_environment for one in defined)
@@ -248,7 +282,7 @@ def _compare_settings(
 def _compare_swapped(
     ran: EnvironmentDescription, path: str, defined: Sequence[DefinedScenario], sources: ScenarioSources
 ) -> _SettingsComparison | None:
-    """Compare a run that used the build's environment file ``path`` with the file that the required scenario names instead.
+    """Compare a run that used the environment file ``path`` with the file that the required scenario names instead.
 
     A build may change its settings, but not hide them by naming a second file with easier ones. Returns None if the required
     scenario names ``path`` too, perhaps under a later name, or if the build lacks the file that it names.
@@ -258,13 +292,3 @@ def _compare_swapped(
     named = ((definition, sources.own_environment(definition.environment)) for definition in defined)
     comparisons = (_SettingsComparison(ran, own, (definition,), swapped=True) for definition, own in named if own is not None)
     return min(comparisons, key=lambda comparison: len(comparison.changed), default=None)
-
-
-def _without_run_options(ran: EnvironmentDescription, file: EnvironmentDescription) -> EnvironmentDescription:
-    """Return a run's environment without what its options changed in ``file``: ``--var`` values, and ``--built`` digests."""
-    unpinned = {name for name, one in file.binaries.items() if not one.digest}
-    return structs.replace(
-        ran,
-        vars=ran.vars | {name: file.vars[name] for name in ran.given if name in file.vars},
-        binaries={name: structs.replace(one, digest="") if name in unpinned else one for name, one in ran.binaries.items()},
-    )

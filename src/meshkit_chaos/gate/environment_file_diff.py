@@ -11,6 +11,8 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
+from msgspec import structs
+
 from meshkit_chaos.gate.scenario_strictness import STRICTNESS_RULES
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -53,6 +55,16 @@ def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription)
     own_setup, other_setup = ([(one.command, one.env) for one in side.clients if one.once] for side in (own, other))
     changed += ["clients"] * (own_setup != other_setup)
     return tuple(dict.fromkeys(changed))
+
+
+def without_run_options(ran: EnvironmentDescription, file: EnvironmentDescription) -> EnvironmentDescription:
+    """Return a run's environment without what its options changed in ``file``: ``--var`` values, and ``--built`` digests."""
+    unpinned = {name for name, one in file.binaries.items() if not one.digest}
+    return structs.replace(
+        ran,
+        vars=ran.vars | {name: file.vars[name] for name in ran.given if name in file.vars},
+        binaries={name: structs.replace(one, digest="") if name in unpinned else one for name, one in ran.binaries.items()},
+    )
 
 
 def _pair_ports(first: EnvironmentDescription, second: EnvironmentDescription) -> Iterator[tuple[str, set[str], set[str]]]:

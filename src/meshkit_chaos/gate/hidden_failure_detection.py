@@ -126,9 +126,17 @@ def same_binary_failure(result: PastScenario, what: str = "binaries") -> Attribu
     """
     name = result.subject.get("commit") or ", ".join(f"{key}={value}" for key, value in result.subject.items())
     why = f"the same {what} failed in {f'the build {name}' if name else 'an unnamed build'} at {format_utc_minute(result.at)}"
+    why += f", with {result.context.describe_edits()}" if result.context.edited_files else ""
     return AttributedFailure(
         result=result, why=why if result.counts else f"{why}, {_describe_invalidation(result)}", of_other_commit=True
     )
+
+
+def ran_other_binaries(result: PastScenario, others: Iterable[PastScenario]) -> bool:
+    """Return whether a result deployed other declared binaries than the ``others`` in its environment. False if unknown."""
+    place = (result.context.environment, cluster_of(result))
+    known = {_executable_digests(one) for one in others if (one.context.environment, cluster_of(one)) == place} - {frozenset()}
+    return bool(known) and _executable_digests(result) not in {*known, frozenset()}
 
 
 def _executable_digests(result: PastScenario) -> frozenset[str]:

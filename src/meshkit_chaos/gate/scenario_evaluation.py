@@ -65,6 +65,7 @@ _CLASS_WITH_SUFFIX: Final = re.compile(r"[*?\[]|-[0-9a-f]+$")
 _FIX_REMEDY: Final = "fix it and test the new build"
 _UNTIL_ENOUGH: Final = "; the command stops at a failed run, so repeat it until there are enough runs"
 _RERUN_REMEDY: Final = "run it for this build, and import the results"
+_CLEAN_RUN_REMEDY: Final = "run it in a clean checkout of this build, and import the results"
 
 
 def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
@@ -237,8 +238,8 @@ def _check_pass_of_other_build(case: RequiredScenario) -> Item | None:
     if case.misplaced and case.requirement.environment_class and not _has_required_class(case):
         return _wrong_class_item(case, case.misplaced, lacks_suffix=False)
     if case.misplaced:
-        remedy = "run it in a clean checkout of this build, and import the results"
-        if any(one.context.edited for one in case.trail[:1]):
+        remedy = _CLEAN_RUN_REMEDY
+        if any(one.context.edited_files for one in case.trail[:1]):
             remedy = f"commit those files and test the new commit, or {remedy}"
         return _first_run_item(case, "other-subject", case.misplaced, remedy)
     if case.unpinned is None:
@@ -358,12 +359,14 @@ def _check_failures(case: RequiredScenario) -> Item | None:
             ):
                 needs = "a recent result" if undecided is _find_stale_result(case) else "a complete run"
                 remedy = f"{_FIX_REMEDY}; or, because an override needs {needs}, first {_RERUN_REMEDY}"
-                if undecided is _find_interrupted_result(case):
+                if undecided is _find_interrupted_result(case) and any(run.environment != "clean" for run in result.runs):
                     remedy += " (no override can release a build that never recovers after the rollback)"
                 command = rerun_command(replace(case, own=(undecided,)))
                 return make_item(case, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
             if bad and not case.own and (missing := _check_missing_result(case)) is not None and missing.commands:
                 remedy = f"{_FIX_REMEDY}; or, because an override needs a result for this build, first {_RERUN_REMEDY}"
+                if result.context.edited_files:
+                    remedy = f"{_CLEAN_RUN_REMEDY}; the failure then counts only if that run deploys the same binaries"
                 item = make_item(case, "failed", sentence, remedy=remedy, commands=list(missing.commands), verdict="fail")
                 return with_environment_step(item, *split_by_environment(case))
             return _override_item(case, result, sentence, objectives=bad)
@@ -381,6 +384,11 @@ def _override_item(case: RequiredScenario, result: PastScenario, sentence: str, 
         commands = [rerun_command(case, runs=needed - done)]
     else:
         remedy = f"{_FIX_REMEDY}, or accept the result with an override, merge the override"
+        if result.context.edited_files:
+            remedy = (
+                "that run deployed this build's binaries, so the gate cannot determine whether the uncommitted changes caused "
+                "the failure; if they did, accept the result with an override, merge the override"
+            )
         remedy += case.merge_into and f" into {case.merge_into}"
         remedy += (
             f", and release {'this commit rather than the merge commit' if case.subject.given_commit else 'these binaries'}"

@@ -18,6 +18,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, Outco
 from meshkit_chaos.run_journal.executable_info import BinaryFacts, is_simulated
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.text_formatting import format_list
 
 DEFAULT_FILE: Final = "chaos-scenarios.yaml"
 
@@ -113,6 +114,8 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Whether members may have got source files that are not in the labelled commit."""
     edited: tuple[str, ...] = ()
     """Those of these files that look like source code, and differ in more than version stamps."""
+    edited_settings: tuple[str, ...] = ()
+    """The environment, Compose and configuration files with uncommitted settings. Empty for a CI job."""
 
     def seen_from(self, directory: str) -> RunContext:
         """Return these ``run`` command-line options with their paths relative to another directory of the repository."""
@@ -126,6 +129,15 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
             default_environment=rebase_path(self.default_environment, self.directory, directory),
             redeployed=self.redeployed and structs.replace(self.redeployed, directory=self.directory).seen_from(directory),
         )
+
+    @property
+    def edited_files(self) -> tuple[str, ...]:
+        """The files with uncommitted source or settings."""
+        return *self.edited, *self.edited_settings
+
+    def describe_edits(self) -> str:
+        """Return a phrase that names the edited files."""
+        return f"uncommitted changes in {format_list(map(repr, self.edited_files))}"
 
     @property
     def file(self) -> str:

@@ -44,7 +44,10 @@ def damage_file(folder: Path, request: FileDamage, *, spared: Sequence[str] = ()
     for path in candidates:
         if outcome := _damage(folder, path, request, generator):
             return True, outcome
-    return False, f"the files that match {request.path!r} are empty or have hard links: {_format_some(matching)}"
+    linked = [path for path in matching if files[path].st_nlink != 1]
+    groups = {"no data to damage in": sorted(candidates), "a hard link may lead outside the directory from": linked}
+    reasons = "; ".join(f"{reason} {_format_some(paths)}" for reason, paths in groups.items() if paths)
+    return False, f"no file that matches {request.path!r} can be damaged: {reasons}"
 
 
 def _matches(names: Sequence[str], pattern: Sequence[str]) -> bool:
