@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import pytest
+from msgspec import structs
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
 from meshkit_chaos.bisect.inputs_from_history import RecordedFailure, find_recorded_failures
-from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunContext
 from meshkit_chaos.history.in_memory import MemoryHistory
 
 VERDICTS = {".": "pass", "x": "fail", "?": "invalid"}
@@ -75,3 +76,23 @@ def test_good_commit_never_failed_and_is_on_same_branch() -> None:
     """The search starts before a commit that also failed, and before a commit of another branch."""
     assert find_failure_after("...x", commits="abcc").good == "b"
     assert find_failure_after("...x", branches="mmfm").good == "1"
+
+
+@pytest.mark.parametrize(
+    ("context", "expected"),
+    [
+        (RunContext(edited=("app.py",)), ("0", "1")),
+        (RunContext(edited_settings=("lab.yaml",)), ("0", "1")),
+        (RunContext(edited_scenarios=True), ("0", "1")),
+        (RunContext(checkout="other"), ("0", "1")),
+        (RunContext(edited=("app.py",), ci_run="https://ci.example/1"), ("2", "3")),
+    ],
+)
+def test_a_developers_experiments_bound_no_range(context, expected):
+    """The third and the last run passed with other files. A pipeline's edits are the same for every commit."""
+    results = [make_nightly_result(at, sign, str(at), "") for at, sign in enumerate(".x.x.")]
+    results = [structs.replace(one, context=context) if one.at in (2, 4) else one for one in results]
+    (found,) = find_recorded_failures(
+        MemoryHistory(scenarios=results), scenarios=["killed"], environment_class="lab", branch=None
+    )
+    assert (found.good, found.bad, found.current) == (*expected, not context.ci_run)

@@ -131,6 +131,27 @@ def test_configuration_beside_the_environment_file_is_a_setting(tmp_path, monkey
 
 
 @pytest.mark.parametrize(
+    ("named", "file", "is_setting"),
+    [
+        ("conf/*.ini", "conf/local.ini", True),
+        ("conf", "conf/local.ini", True),
+        ("conf/local.ini", "conf/local.ini", True),
+        ("conf", "conf/server.pem", False),
+        ("conf/main.ini", "conf/unused.ini", False),
+    ],
+)
+def test_a_new_file_that_members_read_in_place_is_a_setting(tmp_path, monkeypatch, named, file, is_setting):
+    """A certificate is not, because no tracked file has its suffix."""
+    init_repository(tmp_path, monkeypatch)
+    text = (ENVIRONMENT % ("../app", "kv.json")).replace("log.yml", named)
+    write_files({"chaos/lab.yaml": text, "chaos/conf/main.ini": "a = 1"})
+    commit, environment = commit_and_push(), load_environment_file(Path("chaos/lab.yaml"))
+    write_files({f"chaos/{file}": "a = 2"})
+    assert find_edited_sources(environment, commit, with_settings=True) == (f"chaos/{file}",) * is_setting
+    assert find_edited_sources(environment, commit) == ()
+
+
+@pytest.mark.parametrize(
     ("variables", "expected"),
     [
         ({}, False),

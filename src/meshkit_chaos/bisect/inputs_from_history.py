@@ -62,14 +62,15 @@ def find_recorded_failures(
 
 
 def _load_results(reader: HistoryReader, query: ResultQuery) -> list[PastScenario]:
-    """Load the passed and failed results from the history that name a commit, as input for a bisect search.
+    """Load the passed and failed results from the history that tested a commit, as input for a bisect search.
 
     If the cluster that failed last has earlier results, only that cluster's results are used.
     """
-    failed = reader.results(structs.replace(query, verdicts=("fail",), newest=1))
+    failed = [one for one in reader.results(structs.replace(query, verdicts=("fail",))) if not one.context.is_experiment]
     in_cluster = reader.results(restrict_to_cluster(cluster_of(failed[0]), query)) if failed and cluster_of(failed[0]) else ()
     results = reader.results(query) if is_single_fanout(in_cluster) else in_cluster
-    return [one for one in results if one.verdict in ("pass", "fail") and one.subject.get("commit")]
+    decided = (one for one in results if one.verdict in ("pass", "fail"))
+    return [one for one in decided if one.subject.get("commit") and not one.context.is_experiment]
 
 
 def _analyze_failure(results: Sequence[PastScenario]) -> RecordedFailure | None:

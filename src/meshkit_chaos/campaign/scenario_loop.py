@@ -92,8 +92,9 @@ class Campaign:
     ``stop_reason`` is called before each run, and returns a reason to stop or an empty string. ``previous_ids`` maps the id of
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
     chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
-    ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``uncommitted``, ``edited``, ``edited_settings``, ``directory`` and
-    ``environment_file`` are only recorded in ``InvocationStarted``, and the result of ``find_edits`` in ``RunEnded``.
+    ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``uncommitted``, ``edited``, ``edited_settings``,
+    ``edited_scenarios``, ``repeat``, ``directory`` and ``environment_file`` are only recorded in ``InvocationStarted``, and the
+    result of ``find_edits`` in ``RunEnded``.
     """
 
     out: Path
@@ -125,6 +126,8 @@ class Campaign:
     uncommitted: bool = False
     edited: tuple[str, ...] = ()
     edited_settings: tuple[str, ...] = ()
+    edited_scenarios: bool = False
+    repeat: int = 0
     find_edits: Callable[[], tuple[str, ...]] = tuple
     directory: str = ""
     environment_file: str = ""
@@ -172,6 +175,8 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         uncommitted=campaign.uncommitted,
         edited=campaign.edited,
         edited_settings=campaign.edited_settings,
+        edited_scenarios=campaign.edited_scenarios,
+        repeat=campaign.repeat,
         out=str(campaign.out),
         environment_file=campaign.environment_file,
         scripts=read_script_digests(campaign.scenarios, campaign.environment),

@@ -130,16 +130,25 @@ def list_command(history: str, artifacts: str | None, subject: tuple[str, ...], 
     with open_history(history, artifacts=artifacts) as opened:
         found = [one for one in opened.invocations() if wanted <= one.subject.items()]
         simulated = opened.simulated([one.invocation for one in found[:limit]])
+        experiments = _find_experiments(opened, found[:limit], dict(wanted)) if form != "json" else {}
     if form == "json":
         click.echo(format_json([{**to_plain_data(one), "simulated": one.invocation in simulated} for one in found[:limit]]))
         return 0
-    for line in invocation_lines(found[:limit], simulated=simulated) if found else ():
+    for line in invocation_lines(found[:limit], simulated=simulated, experiments=experiments) if found else ():
         click.echo(line)
     if len(found) > limit:
         logger.info(f"{format_count(len(found) - limit, 'older invocation')} not shown; --limit shows more")
     elif not found:
         logger.info("no invocations found")
     return 0
+
+
+def _find_experiments(history: History, invocations: list[PastInvocation], subject: dict[str, str]) -> dict[str, str]:
+    """Describe, by invocation, the files that a developer ran instead of the labelled commit's."""
+    if not invocations:
+        return {}
+    results = history.results(ResultQuery(subject=subject, since=min(one.at for one in invocations), invalidated=True))
+    return {one.invocation: one.context.describe_experiment() for one in results if one.context.is_experiment}
 
 
 @history_command.command("show", epilog="Example: meshkit-chaos history show latest")
@@ -240,6 +249,7 @@ def _build_trend_rows(results: tuple[PastScenario, ...], objective: str | None) 
             "invalidated": run.invalidated,
             "simulated": run.simulated,
         }
+        | ({"experiment": past.context.describe_experiment()} if past.context.is_experiment else {})
         | ({} if run.moment is None else {"moment": run.moment, "spread": run.spread})
         | to_plain_data(one)
         for past in reversed(results)
@@ -282,13 +292,25 @@ def _find_results(history: History, selector: str) -> tuple[PastScenario, ...]:
         matching_runs = [(one, run) for one in scenarios for run in one.runs if run.run == selector]
         return tuple(msgspec.structs.replace(one, runs=(run,), objectives={}) for one, run in matching_runs) or scenarios
     subject = parse_key_values([selector], option="subject")
-    found = query_with_current_ids(history, ResultQuery(subject=subject, newest=1))
+    found = _newest_of_commit(history, ResultQuery(subject=subject, newest=1))
     if not found:
         raise UsageError(
             f"no result has the subject label {selector}",
             hint="`meshkit-chaos history list` shows the subject of each invocation",
         )
     return found if "cluster" in subject else tuple(_find_deciding_result(history, one) for one in found)
+
+
+def _newest_of_commit(history: History, query: ResultQuery) -> tuple[PastScenario, ...]:
+    """Return the newest result of each scenario, and prefer those that ran the labelled commit's own files."""
+    found = query_with_current_ids(history, query)
+    if not any(one.context.is_experiment for one in found):
+        return found
+    every = query_with_current_ids(history, ResultQuery(subject=query.subject))
+    own = {one.scenario: one for one in reversed(every) if not one.context.is_experiment}
+    for name in sorted({one.scenario for one in found} - set(own)):
+        logger.warning(f"warning: every matching result of {name} ran with files that are not those of its commit")
+    return tuple(own.get(one.scenario, one) for one in found)
 
 
 def _find_deciding_result(history: History, newest: PastScenario) -> PastScenario:

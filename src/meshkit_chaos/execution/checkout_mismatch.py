@@ -101,12 +101,30 @@ def find_edited_sources(
     names = git_output(root, "--no-optional-locks", "diff", "--name-only", "--no-renames", "-z", tree, "--").split("\0")[:-1]
     tracked = (root / name for name in git_output(root, "ls-files", "-z").split("\0")[:-1] if is_source(name))
     readers = chain([Path(environment.path), *project.dockerfiles], tracked)
-    untracked = select_possible_source(root, list(filter(is_source, map(str, list_untracked(root)))), readers)
+    new = list(map(str, list_untracked(root)))
+    new_settings = _find_new_settings(environment, tree, root, new, mounts=project.member_mounts) if with_settings else ()
+    used = (name for name in new if is_source(name, also=[root / name] * (name in new_settings)))
+    untracked = select_possible_source(root, list(used), readers)
     edited = (name for name in (*names, *list_hidden_edits(root)) if root / name in settings or is_source(name, also=in_place))
     changed = sorted({*edited, *untracked})
     # A new `version.py` is more likely forgotten than generated, unlike `_version.py` or `VERSION`.
     new_code = {name for name in untracked if Path(name).suffix not in ("", ".txt", ".json") and Path(name).name[0] != "_"}
     return tuple(name for name in changed if name in new_code or not has_only_stamps(root, name, tree))
+
+
+def _find_new_settings(
+    environment: EnvironmentDescription, tree: str, root: Path, untracked: Sequence[str], *, mounts: Sequence[Path]
+) -> set[str]:
+    """Return the untracked files that members may read in place, as in a ``conf.d``.
+
+    Data and certificates may lie there too, so a file counts only beside a tracked one with the same suffix.
+    """
+    tracked = map(Path, git_output(root, "ls-files", "-z").split("\0")[:-1] if untracked and is_deployed(environment) else ())
+    siblings = {(file.parent, file.suffix) for file in tracked if file.suffix}
+    if not (names := [name for name in untracked if (Path(name).parent, Path(name).suffix) in siblings]):
+        return set()
+    read = with_link_targets([*mounts, *(root / path for path in list_named_paths(environment, tree, untracked=names))])
+    return {name for name in names if any(map((root / name).is_relative_to, read))}
 
 
 def warn_about_edits(edited: tuple[str, ...]) -> tuple[str, ...]:
@@ -126,7 +144,7 @@ def _format_paths(paths: Iterable[Path]) -> str:
 def _find_uncommitted_source(path: Path, tree: str) -> list[Path]:
     """Return the edited and untracked files of a source file or directory. Git-ignored files are not part of a build."""
     if path.is_symlink() or not path.is_dir():
-        return [path] if _has_changes([path], tree) or _has_hidden_edits(path) else []
+        return [path] if is_edited(path, tree) else []
     edited = git_output(path, "diff", "--name-only", "--relative", "-z", tree, "--").split("\0")[:-1]
     return [path / file for file in (*map(Path, (*edited, *list_hidden_edits(path))), *list_untracked(path))]
 
@@ -178,6 +196,11 @@ def _source_paths(environment: EnvironmentDescription) -> list[Path]:
     used, folder = binaries_used_by(*environment.members, *environment.dependencies), Path(environment.path).parent
     sources = (one for name, one in environment.binaries.items() if name in used and not one.build)
     return with_link_targets(folder / expand_variables(environment, one.path) for one in sources)
+
+
+def is_edited(file: Path, tree: str) -> bool:
+    """Return whether a tracked file differs from a tree, even if git was told to ignore its edits."""
+    return _has_changes([file], tree) or _has_hidden_edits(file)
 
 
 def _has_changes(paths: Iterable[Path], tree: str) -> bool:

@@ -57,7 +57,8 @@ def warn_about_settings(edited: tuple[str, ...]) -> tuple[str, ...]:
     """Warn if there are files with uncommitted settings, and return them."""
     if edited:
         logger.warning(
-            f"warning: the settings in {format_list(map(repr, edited))} are not committed, so the gate will not count a pass "
-            "unless it asked for that edit; commit them, or use --var for a value that differs between runs"
+            f"warning: the settings in {format_list(map(repr, edited))} are not committed, so a pass will not count for the "
+            "gate (unless you are following its advice), and a failure will block the commit; commit the settings, or omit "
+            "`--subject commit=…` to experiment"
         )
     return edited

@@ -25,6 +25,7 @@ from meshkit_chaos.execution.checkout_mismatch import (
     find_edited_sources,
     find_other_checkout,
     has_uncommitted_sources,
+    is_edited,
     warn_about_edits,
 )
 from meshkit_chaos.execution.edited_settings import find_edited_environment_files, warn_about_settings
@@ -183,6 +184,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     ci_run=ci_run_url(os.environ),
                     environment_file=portable_path(run_target.description.path),
                     control=options.control,
+                    repeat=options.repeat or 0,
                     moment=options.moment,
                     stop_reason=signals.stop_reason,
                 )
@@ -209,6 +211,7 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
         uncommitted=not checkout and has_uncommitted_sources(environment, commit),
         edited=warn_about_edits(edited),
         edited_settings=warn_about_settings(tuple(sorted({*changed, *environment_files} - {*edited}))),
+        edited_scenarios=with_settings and is_edited(Path(campaign.file), checked_out_tree),
     )
     if edited or not isinstance(run_target, DeployedRunTarget):
         return campaign

@@ -16,7 +16,7 @@ from meshkit_chaos.history.data_model import PastScenario
 def with_ordered_baseline(evidence: Evidence, policy: Policy, sources: ScenarioSources) -> Evidence:
     """Sort the baseline by commit, newest first, and remove the build's successors, which may share its regression.
 
-    A release that git does not know is dated by its first test.
+    A release that git does not know is dated by its first test. A developer's runs of uncommitted source are removed too.
     """
     if not evidence.baseline or policy.regression is None:
         return evidence
@@ -32,7 +32,8 @@ def with_ordered_baseline(evidence: Evidence, policy: Policy, sources: ScenarioS
             one.invocation: dates.get(commit_hash_of(one)) or first_test[one.subject.get(label, one.invocation)]
             for one in results
         }
-        earlier = (one for one in results if commit_hash_of(one) not in later)
+        committed = (one for one in results if not (one.context.is_experiment and one.context.edited))
+        earlier = (one for one in committed if commit_hash_of(one) not in later)
         return tuple(sorted(earlier, key=lambda one: made[one.invocation], reverse=True))
 
     return structs.replace(evidence, baseline={name: order(results) for name, results in evidence.baseline.items()})

@@ -15,7 +15,6 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.environment_file_diff import (
     changed_settings,
     may_need_settings,
@@ -23,7 +22,8 @@ from meshkit_chaos.gate.environment_file_diff import (
     without_run_options,
 )
 from meshkit_chaos.gate.evidence_collection import Evidence
-from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure, ran_other_binaries
+from meshkit_chaos.gate.experiment_failures import without_failures_of_other_binaries, without_harder_experiments
+from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
@@ -42,11 +42,12 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
     """
     if policy.match != "commit":
         return evidence
-    evidence = _without_failures_of_edited_binaries(_without_uncommitted_edits(evidence, policy, sources))
+    evidence = _without_uncommitted_edits(without_harder_experiments(evidence, sources), policy, sources)
     if (files := evidence.files) is None:
-        return evidence
+        return without_failures_of_other_binaries(evidence)
     tooling = (overrides_file, policy.path.partition(" at ")[0], PROJECT_FILE, *(one.file for one in files.defined))
     evidence = _without_other_checkouts(evidence, sources, ignored={Path(path).name for path in tooling})
+    evidence = without_failures_of_other_binaries(evidence)
     notes: dict[str, list[str]] = {}
     for name, results in evidence.tested.items():
         samples = {_settings_key(one): one for one in reversed(results) if one.runs}
@@ -92,23 +93,6 @@ def _without_uncommitted_edits(evidence: Evidence, policy: Policy, sources: Scen
         remark = f"{names} ran with uncommitted files that the gate tolerates, such as version stamps, logs or scenario files"
         return structs.replace(evidence, other_settings=(*evidence.other_settings, remark))
     return evidence
-
-
-def _without_failures_of_edited_binaries(evidence: Evidence) -> Evidence:
-    """Remove each failure of uncommitted work once the digests of a clean run prove that it tested another build."""
-    against, remarks = {}, list[str]()
-    for name, failures in evidence.against.items():
-        clean = [one for one in evidence.tested.get(name, ()) if not one.context.edited_files and not one.context.checkout]
-        edited = (one for one in failures if one.result.context.edited_files and not one.of_other_commit)
-        cleared = [one for one in edited if ran_other_binaries(one.result, clean)]
-        if kept := tuple(one for one in failures if one not in cleared):
-            against[name] = kept
-        remarks += (
-            f"{name} failed at {format_utc_minute(one.result.at)} with {one.result.context.describe_edits()}; that failure "
-            "does not count, because it ran other binaries than this commit's"
-            for one in cleared
-        )
-    return structs.replace(evidence, against=against, other_settings=(*evidence.other_settings, *dict.fromkeys(remarks)))
 
 
 def _without_other_checkouts(evidence: Evidence, sources: ScenarioSources, *, ignored: set[str]) -> Evidence:

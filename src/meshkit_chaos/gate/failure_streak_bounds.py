@@ -35,7 +35,7 @@ def _tested_ancestor(case: RequiredScenario, result: PastScenario) -> bool:
     """Return whether a result may show how an earlier commit behaves. One that ran other code than its label does not."""
     if case.misplaced and case.subject.tested_by(result, "commit") and result.verdict == "pass":
         return False
-    return not result.context.edited_files and case.subject.may_descend_from(result)
+    return not (result.context.edited_files or result.context.is_experiment) and case.subject.may_descend_from(result)
 
 
 def _order_by_first_test(results: Sequence[PastScenario]) -> list[PastScenario]:

@@ -91,7 +91,7 @@ def without_withdrawn_digest_matches(
 
     def counts(result: PastScenario) -> bool:
         of_other_commit = is_of_other_commit(result, policy, subject)
-        return not (result.verdict == "fail" and of_other_commit and _is_withdrawn(result, evidence, sources))
+        return not (result.verdict == "fail" and of_other_commit and is_withdrawn(result, evidence, sources))
 
     return structs.replace(
         evidence,
@@ -108,7 +108,7 @@ def _without_withdrawn_tests(evidence: Evidence, sources: ScenarioSources) -> Ev
     if not evidence.held_to_git:
         return evidence
     against = _filter_groups(
-        evidence.against, lambda failure: not (failure.of_other_commit and _is_withdrawn(failure.result, evidence, sources))
+        evidence.against, lambda failure: not (failure.of_other_commit and is_withdrawn(failure.result, evidence, sources))
     )
     notes = (
         f"{name} failed with the same binaries under another commit; its limit or fault has changed, so that is ignored"
@@ -123,7 +123,7 @@ def _filter_groups(groups: Mapping[str, tuple[_T, ...]], keep: Callable[[_T], bo
     return {name: kept for name, values in groups.items() if (kept := tuple(filter(keep, values)))}
 
 
-def _is_withdrawn(failed: PastScenario, evidence: Evidence, sources: ScenarioSources) -> bool:
+def is_withdrawn(failed: PastScenario, evidence: Evidence, sources: ScenarioSources) -> bool:
     """Return whether a failure occurred only under a time limit or fault that the protected branch does not require."""
     if (files := evidence.files) is None:
         return False

@@ -555,6 +555,9 @@ class _StrictnessChecker:
         if other is None or required is None:
             return None
         name = newest.scenario
+        if other.repeat:  # an option of that one command is no requirement
+            own = files.find(name) if (files := self.sources.files("")) is not None else None
+            required = structs.replace(required, repeats=(own.scenario if own else ran.scenarios[name]).repeats)
         in_environment = _same_file_relaxations(other.environments.get(earlier.scenario), ran.environments.get(name))
         return _relaxed_or_none(where, (*find_relaxations(required, ran.scenarios[name]), *in_environment))
 
@@ -567,18 +570,22 @@ class _StrictnessChecker:
         own = self._protected_branch(newest)
         for branch in (own,) if own else self.policy.trunks:
             query = ResultQuery(scenarios=(scenario,), subject={"branch": branch}, newest=MAX_EARLIER_RESULTS, invalidated=True)
-            found = [result for result in self.reader.results(query) if result.runs]
+            found = [result for result in self.reader.results(query) if _ran_committed_scenario(result)]
             if found:
                 yield found[0], f"on {branch}, as of {format_utc_minute(found[0].at)}"
                 return
         before = self.reader.results(
             ResultQuery(scenarios=(scenario,), before=newest.at, newest=2 * MAX_EARLIER_RESULTS, invalidated=True)
         )
-        others = (result for result in before if result.runs and not self.subject.tested_by(result, self.policy.match))
+        others = (one for one in filter(_ran_committed_scenario, before) if not self.subject.tested_by(one, self.policy.match))
         same_branch = [result for result in others if result.subject.get("branch") == newest.subject.get("branch")]
         for result in same_branch[:MAX_EARLIER_RESULTS]:
             named = result.subject.get("commit") or "an earlier build"
             yield result, f"in {named} (pass --policy-ref to compare with the protected branch instead)"
+
+
+def _ran_committed_scenario(result: PastScenario) -> bool:
+    return bool(result.runs) and not result.context.edited_scenarios
 
 
 def _pair_objectives(required: Scenario, actual: Scenario) -> Iterator[tuple[Objective, Objective]]:

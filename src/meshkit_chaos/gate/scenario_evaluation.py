@@ -353,6 +353,7 @@ def _check_failures(case: RequiredScenario) -> Item | None:
             if not cluster_of(result) and result.context.environment and len(set(map(case.environment_of, case.own))) > 1:
                 sentence = f"{result.context.environment}: {sentence}"
             others = {cluster_of(one) for one in case.every if one.verdict == "fail"} - {"", cluster_of(result)}
+            sentence += f"; {result.context.file} had uncommitted changes" if result.context.edited_scenarios else ""
             sentence += f"; it also failed in {format_list(sorted(others))}" if others else ""
             if bad and (
                 undecided := _find_unmeasured_result(case, bad) or _find_interrupted_result(case) or _find_stale_result(case)
@@ -365,7 +366,7 @@ def _check_failures(case: RequiredScenario) -> Item | None:
                 return make_item(case, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
             if bad and not case.own and (missing := _check_missing_result(case)) is not None and missing.commands:
                 remedy = f"{_FIX_REMEDY}; or, because an override needs a result for this build, first {_RERUN_REMEDY}"
-                if result.context.edited_files:
+                if result.context.edited_files or result.context.checkout:
                     remedy = f"{_CLEAN_RUN_REMEDY}; the failure then counts only if that run deploys the same binaries"
                 item = make_item(case, "failed", sentence, remedy=remedy, commands=list(missing.commands), verdict="fail")
                 return with_environment_step(item, *split_by_environment(case))

@@ -103,9 +103,13 @@ def named_files_digest(environment: EnvironmentDescription, revision: str) -> st
     return hashlib.sha256(b"\n".join(sorted(objects))).hexdigest()
 
 
-def list_named_paths(environment: EnvironmentDescription, tree: str) -> set[str]:
-    """Return the paths that the members' settings and launcher scripts name, from the repository's root."""
+def list_named_paths(environment: EnvironmentDescription, tree: str, *, untracked: Sequence[str] = ()) -> set[str]:
+    """Return the paths that the members' settings and launcher scripts name, from the repository's root.
+
+    Patterns are matched against the files in ``tree`` and those in ``untracked``.
+    """
     top, tracked = _list_tree(tree)
+    tracked |= dict.fromkeys(untracked, "")
     return {path for path in _find_named_paths(environment, tracked, top, tree) if not path.startswith("..")}
 
 

@@ -116,6 +116,8 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Those of these files that look like source code, and differ in more than version stamps."""
     edited_settings: tuple[str, ...] = ()
     """The environment, Compose and configuration files with uncommitted settings. Empty for a CI job."""
+    edited_scenarios: bool = False
+    """Whether the scenario file had uncommitted changes. False for a CI job."""
 
     def seen_from(self, directory: str) -> RunContext:
         """Return these ``run`` command-line options with their paths relative to another directory of the repository."""
@@ -134,6 +136,17 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def edited_files(self) -> tuple[str, ...]:
         """The files with uncommitted source or settings."""
         return *self.edited, *self.edited_settings
+
+    @property
+    def is_experiment(self) -> bool:
+        """Whether a developer ran other files than those of the labelled commit. A pipeline edits every commit alike."""
+        return not self.ci_run and bool(self.edited_files or self.checkout or self.edited_scenarios)
+
+    def describe_experiment(self) -> str:
+        """Return a short label for the files that are not the labelled commit's, or "" if this is no experiment."""
+        if not self.is_experiment:
+            return ""
+        return f"files of commit {self.checkout[:12]}" if self.checkout else "uncommitted changes"
 
     def describe_edits(self) -> str:
         """Return a phrase that names the edited files."""
@@ -305,7 +318,8 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
 
     ``file``: the scenario file as named on the command line. ``whole``: the invocation selected every scenario, so the file had
     no others. ``default_environment``: it ran without ``--env``, in the environment that the file named. For ``scripts``,
-    ``named_files`` and ``directory``, see ``InvocationStarted``. For ``release_trees``, see ``VersionsIdentified``.
+    ``named_files``, ``repeat`` and ``directory``, see ``InvocationStarted``. For ``release_trees``, see
+    ``VersionsIdentified``.
     """
 
     file: str
@@ -317,6 +331,7 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     named_files: str = ""
     directory: str = ""
     release_trees: dict[str, tuple[str, ...]] = {}
+    repeat: int = 0
 
 
 class ResultQuery(Struct, frozen=True, kw_only=True):

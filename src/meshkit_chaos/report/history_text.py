@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Mapping, Sequence
+from types import MappingProxyType
 from typing import Final
 
 from meshkit_chaos.clock import format_iso
@@ -41,17 +42,23 @@ def _sanitise(text: str) -> str:
     return escape_unprintable(text).replace("\n", " ").replace("\t", " ")
 
 
-def invocation_lines(invocations: Iterable[PastInvocation], *, simulated: Container[str] = ()) -> list[str]:
+def invocation_lines(
+    invocations: Iterable[PastInvocation],
+    *,
+    simulated: Container[str] = (),
+    experiments: Mapping[str, str] = MappingProxyType({}),
+) -> list[str]:
     """Format stored executions of ``meshkit-chaos run`` (invocations) as a table, in the given order.
 
-    ``simulated`` holds the ids of those to label as simulated.
+    ``simulated`` holds the ids of those to label as simulated. ``experiments`` describes, by id, the files that were not the
+    labelled commit's.
     """
     rows = [
         (
             format_utc_minute(one.at),
             f"{VERDICT_SYMBOLS[one.verdict]} {one.verdict}",
             one.invocation,
-            format_subject(one.subject),
+            format_subject(one.subject) + (f", with {experiments[one.invocation]}" if one.invocation in experiments else ""),
             f"{one_line(one.sentence)}{'; simulated' if one.invocation in simulated else ''}",
         )
         for one in invocations
@@ -61,13 +68,14 @@ def invocation_lines(invocations: Iterable[PastInvocation], *, simulated: Contai
 
 def invocation_detail_lines(invocation: PastInvocation, scenarios: Sequence[PastScenario]) -> list[str]:
     """Format one stored invocation with all of its scenarios, runs and objectives."""
+    experiments = dict.fromkeys(one.context.describe_experiment() for one in scenarios)
     lines = [
         f"{VERDICT_SYMBOLS[invocation.verdict]} {invocation.verdict}: {one_line(invocation.sentence)}",
         (
             f"invocation   {invocation.invocation}, {format_utc_minute(invocation.at)} UTC, meshkit-chaos "
             f"{one_line(invocation.tool)}"
         ),
-        f"build        {format_subject(invocation.subject)}",
+        f"build        {format_subject(invocation.subject)}{''.join(f', with {one}' for one in experiments if one)}",
         f"environment  {invocation.environment}{', simulated' if any(one.simulated for one in scenarios) else ''}",
     ]
     for scenario in scenarios:
@@ -134,6 +142,7 @@ def _objective_trend_lines(name: str, runs: Sequence[tuple[PastScenario, PastRun
             interval_bar(one, scale),
             format_subject(past.subject)
             + ("  simulated" if run.simulated else "")
+            + (f"  with {past.context.describe_experiment()}" if past.context.is_experiment else "")
             + (f"  marked invalid: {one_line(run.invalidated)}" if run.invalidated else ""),
         )
         for past, run, one in measurements

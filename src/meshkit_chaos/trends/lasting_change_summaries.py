@@ -109,6 +109,7 @@ def find_lasting_changes(runs: Sequence[RunWithResult], *, compare: str = "") ->
     also a separate series, because they may hit offsets that were never tried before.
     """
     decided = [entry for entry in runs if entry.run.verdict in ("pass", "fail") and not entry.run.invalidated]
+    decided = [entry for entry in decided if not entry.result.context.is_experiment]
     grouped: dict[tuple[str, int], list[RunWithResult]] = {}
     for entry in decided:
         grouped.setdefault((branch_of(entry.result.subject), injection_window(entry.run)), []).append(entry)

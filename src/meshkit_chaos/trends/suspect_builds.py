@@ -68,6 +68,12 @@ def find_failure_streak(result: Result, results: Sequence[Result]) -> tuple[Resu
     return bad, None, count
 
 
+def find_suspect_range(result: PastScenario, results: Sequence[PastScenario]) -> tuple[PastScenario, PastScenario | None]:
+    """Return the first bad and the last good result. An earlier run of uncommitted work shows nothing about its commit."""
+    bad, good, _ = find_failure_streak(result, [one for one in results if one == result or not one.context.is_experiment])
+    return bad, good
+
+
 def explain_failure(results: Sequence[PastScenario], *, branch: str, compare: str = "") -> FailureExplanation | None:
     """Return the likely cause of a scenario's failure on a branch, or None if nothing explains it.
 
@@ -88,7 +94,7 @@ def _explain_by_setting(failed: PastScenario, results: Sequence[PastScenario]) -
 
     A single failure cannot show a lasting change, but a changed setting is a known fact.
     """
-    bad, good, _ = find_failure_streak(failed, results)
+    bad, good = find_suspect_range(failed, results)
     if good is None:
         return None
     changed = describe_other_changes(good, bad, earlier=next(iter(results[results.index(good) + 1 :]), None))

@@ -53,7 +53,7 @@ from meshkit_chaos.trends.results_by_branch import (
     group_by_branch,
     run_failure_flags,
 )
-from meshkit_chaos.trends.suspect_builds import find_explaining_change, find_failure_streak
+from meshkit_chaos.trends.suspect_builds import find_explaining_change, find_suspect_range
 
 MAX_DRAWN_RUNS: Final = 200
 """The number of newest runs in a chart. Changes and statistics cover all runs."""
@@ -291,7 +291,7 @@ def _describe_good_and_bad_builds(results: Sequence[PastScenario], newest: PastS
     if newest is None or newest.verdict != "fail":
         return ""
     on_branch = [one for one in results if one.counts and branch_of(one.subject) == branch_of(newest.subject)]
-    bad, good, _ = find_failure_streak(newest, cluster_series(newest, on_branch))
+    bad, good = find_suspect_range(newest, cluster_series(newest, on_branch))
     return f"last good {_format_build_and_day(good) if good is not None else 'unknown'}, first bad {_format_build_and_day(bad)}"
 
 

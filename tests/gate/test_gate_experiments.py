@@ -1,0 +1,78 @@
+"""Tests that a developer's experiments with a scenario or with options are not held against a commit."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+from gate_repository import git
+from in_process_cli import command
+from life_model import LAX, MESH, SLOW, STRICT
+from real_repository import (
+    REFS,
+    blocking_codes,
+    commit_and_push,
+    gate_decision,
+    imported_run,
+    start_repository,
+    write_scenarios,
+)
+
+
+def start_slow_project(folder, monkeypatch, limit=LAX):
+    """Return a commit whose system meets ``LAX``, but not ``STRICT``."""
+    start_repository(folder, monkeypatch)
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    write_scenarios("a", limit=limit)
+    return commit_and_push()
+
+
+@pytest.mark.parametrize("refs", [REFS, ()])
+def test_a_failure_under_an_uncommitted_limit_does_not_block(tmp_path, monkeypatch, refs):
+    """It is no pass either, and it sets no limit for the next commit."""
+    start_slow_project(tmp_path, monkeypatch)
+    write_scenarios("a", limit=STRICT)
+    imported_run()
+    assert not gate_decision(refs=refs)["open"]
+    git("checkout", "chaos-scenarios.yaml")
+    imported_run()
+    decision = gate_decision(refs=refs)
+    assert (decision["open"], "uncommitted changes in 'chaos-scenarios.yaml'" in str(decision["notes"])) == (True, True)
+
+
+def test_a_failure_over_the_required_limit_blocks_despite_an_edited_scenario(tmp_path, monkeypatch):
+    """The decision mentions the edit."""
+    start_slow_project(tmp_path, monkeypatch, STRICT)
+    write_scenarios("a", limit=1.5)
+    imported_run()
+    assert blocking_codes() == {"a": "failed"}
+    assert "chaos-scenarios.yaml had uncommitted changes" in gate_decision()["items"][0]["sentence"]
+
+
+@pytest.mark.parametrize("how", ["--repeat", "an uncommitted limit"])
+def test_an_experiment_is_no_requirement_for_later_commits(tmp_path, monkeypatch, how):
+    """Without ``--policy-ref``, the gate compares a run with earlier runs."""
+    start_slow_project(tmp_path, monkeypatch)
+    build = commit_and_push()
+    imported_run()
+    if how != "--repeat":
+        write_scenarios("a", limit=4.5)
+    imported_run(*["--repeat=2"] * (how == "--repeat"), commit="HEAD~")
+    git("checkout", "chaos-scenarios.yaml")
+    assert gate_decision(build, refs=())["open"]
+
+
+def test_history_commands_label_experiments(tmp_path, monkeypatch):
+    """A comparison of commits uses the clean result, although it is older."""
+    first = start_slow_project(tmp_path, monkeypatch)
+    imported_run()
+    second = commit_and_push()
+    imported_run()
+    write_scenarios("a", limit=STRICT)
+    imported_run()
+    for words in (["list"], ["show", "latest"], ["trend", "a"]):
+        assert command("history", *words).out.count("with uncommitted changes") >= 1
+    assert command("history", "list").out.count("with uncommitted changes") == 1
+    rows = json.loads(command("history", "compare", f"commit={first}", f"commit={second}", "--format=json").out)
+    assert {row["after"]["verdict"] for row in rows} == {"pass"}
