@@ -50,15 +50,15 @@ def test_a_failure_over_the_required_limit_blocks_despite_an_edited_scenario(tmp
     assert "chaos-scenarios.yaml had uncommitted changes" in gate_decision()["items"][0]["sentence"]
 
 
-@pytest.mark.parametrize("how", ["--repeat", "an uncommitted limit"])
+@pytest.mark.parametrize("how", ["--repeat=2", "--spread=3s", "an uncommitted limit"])
 def test_an_experiment_is_no_requirement_for_later_commits(tmp_path, monkeypatch, how):
     """Without ``--policy-ref``, the gate compares a run with earlier runs."""
     start_slow_project(tmp_path, monkeypatch)
     build = commit_and_push()
     imported_run()
-    if how != "--repeat":
+    if not (is_option := how.startswith("--")):
         write_scenarios("a", limit=4.5)
-    imported_run(*["--repeat=2"] * (how == "--repeat"), commit="HEAD~")
+    imported_run(*[how] * is_option, commit="HEAD~")
     git("checkout", "chaos-scenarios.yaml")
     assert gate_decision(build, refs=())["open"]
 

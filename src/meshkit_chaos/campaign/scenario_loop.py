@@ -93,8 +93,8 @@ class Campaign:
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
     chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
     ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``uncommitted``, ``edited``, ``edited_settings``,
-    ``edited_scenarios``, ``repeat``, ``directory`` and ``environment_file`` are only recorded in ``InvocationStarted``, and the
-    result of ``find_edits`` in ``RunEnded``.
+    ``edited_scenarios``, ``repeat``, ``spread``, ``directory`` and ``environment_file`` are only recorded in
+    ``InvocationStarted``, and the result of ``find_edits`` in ``RunEnded``.
     """
 
     out: Path
@@ -128,6 +128,7 @@ class Campaign:
     edited_settings: tuple[str, ...] = ()
     edited_scenarios: bool = False
     repeat: int = 0
+    spread: int = 0
     find_edits: Callable[[], tuple[str, ...]] = tuple
     directory: str = ""
     environment_file: str = ""
@@ -177,6 +178,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         edited_settings=campaign.edited_settings,
         edited_scenarios=campaign.edited_scenarios,
         repeat=campaign.repeat,
+        spread=campaign.spread,
         out=str(campaign.out),
         environment_file=campaign.environment_file,
         scripts=read_script_digests(campaign.scenarios, campaign.environment),

@@ -185,6 +185,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     environment_file=portable_path(run_target.description.path),
                     control=options.control,
                     repeat=options.repeat or 0,
+                    spread=options.spread.ns,
                     moment=options.moment,
                     stop_reason=signals.stop_reason,
                 )

@@ -555,9 +555,14 @@ class _StrictnessChecker:
         if other is None or required is None:
             return None
         name = newest.scenario
-        if other.repeat:  # an option of that one command is no requirement
-            own = files.find(name) if (files := self.sources.files("")) is not None else None
-            required = structs.replace(required, repeats=(own.scenario if own else ran.scenarios[name]).repeats)
+        if other.repeat or other.spread:  # an option of that one command is no requirement
+            defined = files.find(name) if (files := self.sources.files("")) is not None else None
+            own = defined.scenario if defined is not None else ran.scenarios[name]
+            required = structs.replace(
+                required,
+                repeats=own.repeats if other.repeat else required.repeats,
+                spread=own.spread if 0 < other.spread == required.spread.ns else required.spread,
+            )
         in_environment = _same_file_relaxations(other.environments.get(earlier.scenario), ran.environments.get(name))
         return _relaxed_or_none(where, (*find_relaxations(required, ran.scenarios[name]), *in_environment))
 

@@ -318,7 +318,7 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
 
     ``file``: the scenario file as named on the command line. ``whole``: the invocation selected every scenario, so the file had
     no others. ``default_environment``: it ran without ``--env``, in the environment that the file named. For ``scripts``,
-    ``named_files``, ``repeat`` and ``directory``, see ``InvocationStarted``. For ``release_trees``, see
+    ``named_files``, ``repeat``, ``spread`` and ``directory``, see ``InvocationStarted``. For ``release_trees``, see
     ``VersionsIdentified``.
     """
 
@@ -332,6 +332,7 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     directory: str = ""
     release_trees: dict[str, tuple[str, ...]] = {}
     repeat: int = 0
+    spread: int = 0
 
 
 class ResultQuery(Struct, frozen=True, kw_only=True):

@@ -52,6 +52,7 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         named_files=started.named_files if started is not None else "",
         release_trees=release_trees,
         repeat=started.repeat if started is not None else 0,
+        spread=started.spread if started is not None else 0,
     )
 
 
