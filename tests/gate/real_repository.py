@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
 from gate_repository import git, init_repository
 from in_process_cli import command
 from life_model import FAST, MESH, POLICY, SCENARIO, SCENARIOS, STRICT
@@ -45,6 +46,13 @@ def imported_run(*words, commit="HEAD", branch="main"):
     assert ran.code in {0, 1}, ran
     assert command("history", "import", out).code == 0
     return out
+
+
+def imported_ci_run(*words, **labels):
+    """Run as a CI job, which may edit the environment file. Such an edit stands for a slower or luckier run of one build."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("CI", "true")
+        return imported_run(*words, **labels)
 
 
 def gate_decision(commit="HEAD", refs=REFS):

@@ -16,6 +16,7 @@ from real_repository import (
     blocking_codes,
     commit_and_push,
     gate_decision,
+    imported_ci_run,
     imported_run,
     start_repository,
     write_scenarios,
@@ -638,12 +639,12 @@ def test_suggested_override_covers_an_earlier_slower_pass(tmp_path, monkeypatch)
     write_scenarios("a", limit=LAX)
     build = commit_and_push()
     Path("mesh.yaml").write_text(MESH % 4)
-    imported_run()
+    imported_ci_run()
     Path("mesh.yaml").write_text(MESH % FAST)
     write_scenarios("a")
     commit_and_push()
     Path("mesh.yaml").write_text(MESH % SLOW)
-    imported_run(commit=build)
+    imported_ci_run(commit=build)
     Path("mesh.yaml").write_text(MESH % FAST)
     assert blocking_codes(build) == {"a": "failed"}
     merge_suggested_override(build)

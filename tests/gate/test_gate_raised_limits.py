@@ -13,7 +13,7 @@ from real_repository import (
     blocking_codes,
     commit_and_push,
     gate_decision,
-    imported_run,
+    imported_ci_run,
     start_repository,
     write_scenarios,
 )
@@ -22,7 +22,7 @@ from real_repository import (
 def run_with_election(seconds, build):
     """Run with an uncommitted election time, which stands for a slower or a luckier run of the same build."""
     Path("mesh.yaml").write_text((MESH % seconds).replace("rejoin: 200ms", "rejoin: 100ms"))
-    out = imported_run(commit=build, branch="feature")
+    out = imported_ci_run(commit=build, branch="feature")
     git("checkout", "-q", "--", ".")
     return out
 

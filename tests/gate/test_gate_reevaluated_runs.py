@@ -8,7 +8,15 @@ import pytest
 from gate_repository import git
 from in_process_cli import command
 from life_model import FAST, LAX, MESH, SLOW, STRICT
-from real_repository import APPROVAL_OPTIONS, blocking_codes, commit_and_push, gate_decision, imported_run, start_repository
+from real_repository import (
+    APPROVAL_OPTIONS,
+    blocking_codes,
+    commit_and_push,
+    gate_decision,
+    imported_ci_run,
+    imported_run,
+    start_repository,
+)
 
 OBJECTIVE = f"{{converge: one-leader, within: {STRICT}s}}"
 EASY = "{recover: one-leader, within: 5s, disturbance: optional}"
@@ -41,7 +49,7 @@ def run_weaker_then_required(replacements, *, election):
     edit_scenarios(replacements)
     build = commit_and_push()
     Path("mesh.yaml").write_text((MESH % election).replace("rejoin: 200ms", "rejoin: 100ms"))
-    (run,) = json.loads(Path(imported_run(commit=build, branch="feature"), "verdict.json").read_text())["runs"]
+    (run,) = json.loads(Path(imported_ci_run(commit=build, branch="feature"), "verdict.json").read_text())["runs"]
     assert run["verdict"] == "pass"
     git("checkout", "-q", "-f", "main")
     imported_run(commit=build, branch="feature")
