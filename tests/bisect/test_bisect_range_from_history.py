@@ -83,7 +83,7 @@ def test_good_commit_never_failed_and_is_on_same_branch() -> None:
     [
         (RunContext(edited=("app.py",)), ("0", "1")),
         (RunContext(edited_settings=("lab.yaml",)), ("0", "1")),
-        (RunContext(edited_scenarios=True), ("0", "1")),
+        (RunContext(edited_tests=("chaos-scenarios.yaml",)), ("0", "1")),
         (RunContext(checkout="other"), ("0", "1")),
         (RunContext(edited=("app.py",), ci_run="https://ci.example/1"), ("2", "3")),
     ],

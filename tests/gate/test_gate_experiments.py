@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from gate_repository import git
 from in_process_cli import command
-from life_model import LAX, MESH, SLOW, STRICT
+from life_model import FAST, LAX, MESH, SLOW, STRICT
 from real_repository import (
     REFS,
     blocking_codes,
@@ -47,7 +47,7 @@ def test_a_failure_over_the_required_limit_blocks_despite_an_edited_scenario(tmp
     write_scenarios("a", limit=1.5)
     imported_run()
     assert blocking_codes() == {"a": "failed"}
-    assert "chaos-scenarios.yaml had uncommitted changes" in gate_decision()["items"][0]["sentence"]
+    assert "the run had uncommitted changes in 'chaos-scenarios.yaml'" in gate_decision()["items"][0]["sentence"]
 
 
 @pytest.mark.parametrize("how", ["--repeat=2", "--spread=3s", "an uncommitted limit"])
@@ -61,6 +61,23 @@ def test_an_experiment_is_no_requirement_for_later_commits(tmp_path, monkeypatch
     imported_run(*[how] * is_option, commit="HEAD~")
     git("checkout", "chaos-scenarios.yaml")
     assert gate_decision(build, refs=())["open"]
+
+
+@pytest.mark.parametrize("edit", ["a raised limit", "an untracked copy", "fewer members"])
+def test_an_uncommitted_weaker_test_does_not_open_the_gate(tmp_path, monkeypatch, edit):
+    """There is no earlier run, and no ``--policy-ref``, so the build's own commit is the reference."""
+    start_repository(tmp_path, monkeypatch)
+    Path("mesh.yaml").write_text((MESH % (FAST if edit == "fewer members" else SLOW)).replace("count: 3", "count: 5"))
+    commit_and_push()
+    file = "mine.yaml" if edit == "an untracked copy" else "chaos-scenarios.yaml"
+    if edit == "fewer members":
+        Path("mesh.yaml").write_text(MESH % FAST)
+    else:
+        write_scenarios("a", limit=LAX, file=file)
+    imported_run(f"--file={file}")
+    (item,) = gate_decision(refs=())["items"]
+    assert (item["code"], "less strict than in the build's commit" in item["sentence"]) == ("no-objective", True)
+    assert ("with uncommitted changes" in command("history", "list").out) == (file != "mine.yaml")
 
 
 def test_history_commands_label_experiments(tmp_path, monkeypatch):

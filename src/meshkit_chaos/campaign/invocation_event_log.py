@@ -53,8 +53,8 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``uncommitted``: members may have got source files that are not in the subject's commit.
     ``edited``: those of them that look like source code, and differ in more than version stamps.
     ``edited_settings``: the environment, Compose and configuration files with uncommitted settings. Empty in a CI job.
-    ``edited_scenarios``: ``file`` has uncommitted changes. False in a CI job. ``repeat``: the value of ``--repeat``, or 0.
-    ``spread``: the value of ``--spread`` in ns, or 0.
+    ``edited_tests``: the scenario file, environment files and ``scripts`` that have uncommitted changes. Empty in a CI job.
+    ``repeat``: the value of ``--repeat``, or 0. ``spread``: the value of ``--spread`` in ns, or 0.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
 
@@ -85,7 +85,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     uncommitted: bool = False
     edited: tuple[str, ...] = ()
     edited_settings: tuple[str, ...] = ()
-    edited_scenarios: bool = False
+    edited_tests: tuple[str, ...] = ()
     repeat: int = 0
     spread: int = 0
 

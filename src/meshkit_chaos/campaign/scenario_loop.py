@@ -93,7 +93,7 @@ class Campaign:
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
     chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
     ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``uncommitted``, ``edited``, ``edited_settings``,
-    ``edited_scenarios``, ``repeat``, ``spread``, ``directory`` and ``environment_file`` are only recorded in
+    ``edited_tests``, ``repeat``, ``spread``, ``directory`` and ``environment_file`` are only recorded in
     ``InvocationStarted``, and the result of ``find_edits`` in ``RunEnded``.
     """
 
@@ -126,7 +126,7 @@ class Campaign:
     uncommitted: bool = False
     edited: tuple[str, ...] = ()
     edited_settings: tuple[str, ...] = ()
-    edited_scenarios: bool = False
+    edited_tests: tuple[str, ...] = ()
     repeat: int = 0
     spread: int = 0
     find_edits: Callable[[], tuple[str, ...]] = tuple
@@ -176,7 +176,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         uncommitted=campaign.uncommitted,
         edited=campaign.edited,
         edited_settings=campaign.edited_settings,
-        edited_scenarios=campaign.edited_scenarios,
+        edited_tests=campaign.edited_tests,
         repeat=campaign.repeat,
         spread=campaign.spread,
         out=str(campaign.out),

@@ -8,6 +8,7 @@ from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 
+from meshkit_chaos.campaign.scenario_loop import Campaign
 from meshkit_chaos.commit_builds.docker_contexts import is_excluded, list_copy_sources, matches_path
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.commit_builds.outside_inputs import NOT_READ, read_small_text
@@ -15,10 +16,12 @@ from meshkit_chaos.commit_builds.symbolic_links import real_location, with_link_
 from meshkit_chaos.commit_builds.untracked_files import list_untracked, select_possible_source
 from meshkit_chaos.commit_builds.version_stamps import has_only_stamps
 from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
+from meshkit_chaos.environments.scenario_scripts import read_script_digests
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.edited_settings import is_configuration
 from meshkit_chaos.execution.native_builds import read_build_report
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
+from meshkit_chaos.gate.environment_versions import base_files_at
 from meshkit_chaos.gate.system_inputs import list_named_paths, named_files_digest
 from meshkit_chaos.git import git_output, run_git
 from meshkit_chaos.logs import logger
@@ -127,6 +130,14 @@ def _find_new_settings(
     return {name for name in names if any(map((root / name).is_relative_to, read))}
 
 
+def find_edited_tests(campaign: Campaign, tree: str) -> tuple[str, ...]:
+    """Return a campaign's scenario file, environment files and scripts that differ from a tree."""
+    path = os.path.relpath(campaign.environment.path or ".")
+    scripts = (Path(path).parent / script for script in read_script_digests(campaign.scenarios, campaign.environment))
+    files = (Path(campaign.file), *map(Path, (path, *base_files_at(path, tree))), *scripts)
+    return tuple(dict.fromkeys(os.path.relpath(file) for file in files if file.is_file() and _is_edited(file, tree)))
+
+
 def warn_about_edits(edited: tuple[str, ...]) -> tuple[str, ...]:
     """Warn if there are edited source files, and return them."""
     if edited:
@@ -144,7 +155,7 @@ def _format_paths(paths: Iterable[Path]) -> str:
 def _find_uncommitted_source(path: Path, tree: str) -> list[Path]:
     """Return the edited and untracked files of a source file or directory. Git-ignored files are not part of a build."""
     if path.is_symlink() or not path.is_dir():
-        return [path] if is_edited(path, tree) else []
+        return [path] if _is_edited(path, tree) else []
     edited = git_output(path, "diff", "--name-only", "--relative", "-z", tree, "--").split("\0")[:-1]
     return [path / file for file in (*map(Path, (*edited, *list_hidden_edits(path))), *list_untracked(path))]
 
@@ -198,7 +209,7 @@ def _source_paths(environment: EnvironmentDescription) -> list[Path]:
     return with_link_targets(folder / expand_variables(environment, one.path) for one in sources)
 
 
-def is_edited(file: Path, tree: str) -> bool:
+def _is_edited(file: Path, tree: str) -> bool:
     """Return whether a tracked file differs from a tree, even if git was told to ignore its edits."""
     return _has_changes([file], tree) or _has_hidden_edits(file)
 

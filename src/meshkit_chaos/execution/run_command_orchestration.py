@@ -23,9 +23,9 @@ from meshkit_chaos.environments.shared_template_variables import merged_vars
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
 from meshkit_chaos.execution.checkout_mismatch import (
     find_edited_sources,
+    find_edited_tests,
     find_other_checkout,
     has_uncommitted_sources,
-    is_edited,
     warn_about_edits,
 )
 from meshkit_chaos.execution.edited_settings import find_edited_environment_files, warn_about_settings
@@ -212,7 +212,7 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
         uncommitted=not checkout and has_uncommitted_sources(environment, commit),
         edited=warn_about_edits(edited),
         edited_settings=warn_about_settings(tuple(sorted({*changed, *environment_files} - {*edited}))),
-        edited_scenarios=with_settings and is_edited(Path(campaign.file), checked_out_tree),
+        edited_tests=find_edited_tests(campaign, checked_out_tree) if with_settings else (),
     )
     if edited or not isinstance(run_target, DeployedRunTarget):
         return campaign

@@ -6,6 +6,7 @@ Any other failure of a developer's experiment keeps blocking, because the edit m
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 
 from msgspec import structs
 
@@ -32,9 +33,13 @@ def without_harder_experiments(evidence: Evidence, sources: ScenarioSources) -> 
     cleared = {}
     for name in dict.fromkeys((*evidence.tested, *evidence.against)):
         results = (*evidence.tested.get(name, ()), *(one.result for one in evidence.against.get(name, ())))
-        suspects = (one for one in results if one.verdict == "fail" and one.context.edited_scenarios)
+        suspects = (one for one in results if one.verdict == "fail" and _has_edited_scenario(one))
         cleared[name] = [one for one in suspects if is_withdrawn(one, evidence, sources)]
     return _without_failures(evidence, cleared, because="its scenario had a stricter limit or another fault than is required")
+
+
+def _has_edited_scenario(result: PastScenario) -> bool:
+    return Path(result.context.file).name in {Path(file).name for file in result.context.edited_tests}
 
 
 def _used_other_files(result: PastScenario) -> bool:
@@ -62,8 +67,6 @@ def _without_failures(evidence: Evidence, cleared: Mapping[str, Sequence[PastSce
 
 
 def _describe_files(result: PastScenario) -> str:
-    if result.context.edited_files:
-        return result.context.describe_edits()
-    if result.context.checkout:
+    if result.context.checkout and not result.context.edited_files:
         return f"the files of commit {result.context.checkout[:12]}"
-    return f"uncommitted changes in {result.context.file!r}"
+    return result.context.describe_edits()

@@ -26,6 +26,8 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
     if failed is not None and code == "failed" and not cluster_of(failed):
         others = {*map(case.environment_of, case.own), *(one.path for one in case.listed)} - {case.environment_of(failed)}
         series = tuple(one for one in series if case.environment_of(one) not in others)
+    if code == "failed":
+        series = tuple(one for one in series if one.verdict != "pass" or not one.context.is_experiment)
     trail = _order_by_first_test([one for one in series if one in case.own or _tested_ancestor(case, one)])
     own = _scan_streak(case, code, [one for one in trail if one.subject.get("branch") == branch])
     return own if branch and own[1] is not None else _scan_streak(case, code, trail)

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, product
+from pathlib import Path
 
 from msgspec import Struct, structs
 
@@ -416,6 +417,8 @@ class _StrictnessChecker:
             )
         if git_only:
             return None
+        if edited := self._compare_with_own_commit(newest, ran):
+            return edited
         if chosen := _fixed_offset_relaxation(actual, newest):
             return _relaxed_or_none("in its own file", chosen)
         candidates = (
@@ -542,6 +545,23 @@ class _StrictnessChecker:
         branch = self.subject.branch or newest.subject.get("branch", "")
         return branch if branch and self.policy.protects(branch) else ""
 
+    def _compare_with_own_commit(self, result: PastScenario, ran: RecordedScenarios) -> RelaxedScenario | None:
+        """Return how a developer's uncommitted files made a result's test less strict than the build's commit has it."""
+        edited, name = result.context.edited_tests, result.scenario
+        if not edited and (result.context.ci_run or self.sources.in_build(ran.file)):
+            return None
+        files, environment = self.sources.files(""), ran.environments.get(name)
+        variants = files.variants(self.stands_for.get(name, name)) if files is not None else ()
+        own = next((one for one in variants if one.file == ran.file), next(iter(variants), None))
+        own_environment = self.sources.own_environment(environment.path) if environment is not None else None
+        scripts = [path for path in ran.scripts if Path(path).name in {Path(file).name for file in edited}]
+        found = (
+            *(find_relaxations(own.scenario, ran.scenarios[name]) if own is not None else ()),
+            *_same_file_relaxations(own_environment, environment),
+            *(Relaxation(sentence=f"a different version of the script {path}") for path in scripts),
+        )
+        return _relaxed_or_none("in the build's commit", found)
+
     def _compare_with_earlier(
         self, earlier: PastScenario, where: str, newest: PastScenario, ran: RecordedScenarios
     ) -> RelaxedScenario | None:
@@ -590,7 +610,7 @@ class _StrictnessChecker:
 
 
 def _ran_committed_scenario(result: PastScenario) -> bool:
-    return bool(result.runs) and not result.context.edited_scenarios
+    return bool(result.runs) and not result.context.edited_tests
 
 
 def _pair_objectives(required: Scenario, actual: Scenario) -> Iterator[tuple[Objective, Objective]]:

@@ -353,7 +353,7 @@ def _check_failures(case: RequiredScenario) -> Item | None:
             if not cluster_of(result) and result.context.environment and len(set(map(case.environment_of, case.own))) > 1:
                 sentence = f"{result.context.environment}: {sentence}"
             others = {cluster_of(one) for one in case.every if one.verdict == "fail"} - {"", cluster_of(result)}
-            sentence += f"; {result.context.file} had uncommitted changes" if result.context.edited_scenarios else ""
+            sentence += "" if result.context.edited_files else _describe_edited_tests(result)
             sentence += f"; it also failed in {format_list(sorted(others))}" if others else ""
             if bad and (
                 undecided := _find_unmeasured_result(case, bad) or _find_interrupted_result(case) or _find_stale_result(case)
@@ -367,11 +367,16 @@ def _check_failures(case: RequiredScenario) -> Item | None:
             if bad and not case.own and (missing := _check_missing_result(case)) is not None and missing.commands:
                 remedy = f"{_FIX_REMEDY}; or, because an override needs a result for this build, first {_RERUN_REMEDY}"
                 if result.context.edited_files or result.context.checkout:
-                    remedy = f"{_CLEAN_RUN_REMEDY}; the failure then counts only if that run deploys the same binaries"
+                    remedy = f"{_CLEAN_RUN_REMEDY}; if that run deploys the same binaries, the failure then needs an override"
                 item = make_item(case, "failed", sentence, remedy=remedy, commands=list(missing.commands), verdict="fail")
                 return with_environment_step(item, *split_by_environment(case))
             return _override_item(case, result, sentence, objectives=bad)
     return None
+
+
+def _describe_edited_tests(result: PastScenario | None) -> str:
+    """Return a suffix that names the test's uncommitted files, so that the reader does not look for the cause in git."""
+    return f"; the run had {result.context.describe_edits()}" if result is not None and result.context.edited_tests else ""
 
 
 def _override_item(case: RequiredScenario, result: PastScenario, sentence: str, *, objectives: list[str]) -> Item:
@@ -737,6 +742,7 @@ def _check_strictness(case: RequiredScenario) -> Item | None:
         return None
     how = "; ".join(one.sentence + ", and a run missed the required limit" * one.missed for one in relaxations)
     sentence = f"{describe_pass(case)}, but the scenario is less strict than {case.relaxed.than}: {how}"
+    sentence += _describe_edited_tests(case.newest)
     late = [one.objective for one in relaxations if one.objective and one.objective not in accepted]
     commands = [time_override_command(case, name) for name in dict.fromkeys(late)]
     commands = commands if len(late) == len(relaxations) else []

@@ -116,8 +116,8 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Those of these files that look like source code, and differ in more than version stamps."""
     edited_settings: tuple[str, ...] = ()
     """The environment, Compose and configuration files with uncommitted settings. Empty for a CI job."""
-    edited_scenarios: bool = False
-    """Whether the scenario file had uncommitted changes. False for a CI job."""
+    edited_tests: tuple[str, ...] = ()
+    """The scenario file, environment files and scripts that had uncommitted changes. Empty for a CI job."""
 
     def seen_from(self, directory: str) -> RunContext:
         """Return these ``run`` command-line options with their paths relative to another directory of the repository."""
@@ -140,7 +140,7 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def is_experiment(self) -> bool:
         """Whether a developer ran other files than those of the labelled commit. A pipeline edits every commit alike."""
-        return not self.ci_run and bool(self.edited_files or self.checkout or self.edited_scenarios)
+        return not self.ci_run and bool(self.edited_files or self.checkout or self.edited_tests)
 
     def describe_experiment(self) -> str:
         """Return a short label for the files that are not the labelled commit's, or "" if this is no experiment."""
@@ -150,7 +150,7 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def describe_edits(self) -> str:
         """Return a phrase that names the edited files."""
-        return f"uncommitted changes in {format_list(map(repr, self.edited_files))}"
+        return f"uncommitted changes in {format_list(map(repr, self.edited_files or self.edited_tests))}"
 
     @property
     def file(self) -> str:

@@ -111,7 +111,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         uncommitted=started.uncommitted,
         edited=started.edited,
         edited_settings=started.edited_settings,
-        edited_scenarios=started.edited_scenarios,
+        edited_tests=started.edited_tests,
         directory=started.directory,
         default_environment=started.environment_file if started.directory and "--env" not in options else "",
         shard=next((one.removeprefix("shard:") for one in started.selection if one.startswith("shard:")), ""),
