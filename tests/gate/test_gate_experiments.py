@@ -19,6 +19,27 @@ from real_repository import (
     write_scenarios,
 )
 
+LAB = """\
+version: 1
+name: lab
+kind: process
+members: [a]
+binaries: {app: {path: app.sh, native: any}}
+command: [sh, "${binary.app}"]
+upgrade: {from: last-release}
+"""
+PROBED = """\
+version: 1
+environment: lab.yaml
+indicators: {up: {probe: {command: [sh, "${environment.dir}/probe.sh"], every: 1s}}}
+scenarios:
+  - id: a
+    title: A member is killed
+    steady_state: {for: 3s, indicators: [up]}
+    steps: [{fault: kill, target: {names: [a]}, hold: 1s}, {wait: 4s}]
+    objectives: [{recover: up, within: 3s, disturbance: optional}]
+"""
+
 
 def start_slow_project(folder, monkeypatch, limit=LAX):
     """Return a commit whose system meets ``LAX``, but not ``STRICT``."""
@@ -93,3 +114,21 @@ def test_history_commands_label_experiments(tmp_path, monkeypatch):
     assert command("history", "list").out.count("with uncommitted changes") == 1
     rows = json.loads(command("history", "compare", f"commit={first}", f"commit={second}", "--format=json").out)
     assert {row["after"]["verdict"] for row in rows} == {"pass"}
+
+
+@pytest.mark.nightly
+def test_an_edited_script_or_old_version_is_recorded(tmp_path, monkeypatch):
+    """Neither is a setting of the system, but both change what a pass means."""
+    start_repository(tmp_path, monkeypatch)
+    Path("probe.sh").write_text("#!/bin/sh\nexit 1\n")
+    Path("app.sh").write_text("exec sleep 600\n")
+    Path("lab.yaml").write_text(LAB)
+    Path("chaos-scenarios.yaml").write_text(PROBED)
+    commit_and_push()
+    Path("probe.sh").write_text("#!/bin/sh\nexit 0\n")
+    Path("lab.yaml").write_text(LAB.replace("last-release", "{release: v1}"))
+    imported_run("--allow-commands")
+    (item,) = gate_decision(refs=())["items"]
+    assert item["code"] == "no-objective"
+    assert "a different version of the script probe.sh" in item["sentence"]
+    assert "uncommitted changes in 'lab.yaml', 'probe.sh'" in item["sentence"]

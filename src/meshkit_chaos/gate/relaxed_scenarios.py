@@ -6,10 +6,10 @@ available, the build is compared with earlier builds, and the decision notes tha
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, product
-from pathlib import Path
 
 from msgspec import Struct, structs
 
@@ -554,7 +554,7 @@ class _StrictnessChecker:
         variants = files.variants(self.stands_for.get(name, name)) if files is not None else ()
         own = next((one for one in variants if one.file == ran.file), next(iter(variants), None))
         own_environment = self.sources.own_environment(environment.path) if environment is not None else None
-        scripts = [path for path in ran.scripts if Path(path).name in {Path(file).name for file in edited}]
+        scripts = [path for path in ran.scripts if posixpath.basename(path) in map(posixpath.basename, edited)]
         found = (
             *(find_relaxations(own.scenario, ran.scenarios[name]) if own is not None else ()),
             *_same_file_relaxations(own_environment, environment),
