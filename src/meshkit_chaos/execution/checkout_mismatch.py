@@ -210,7 +210,7 @@ def _source_paths(environment: EnvironmentDescription) -> list[Path]:
 
 
 def _is_edited(file: Path, tree: str) -> bool:
-    """Return whether a tracked file differs from a tree, even if git was told to ignore its edits."""
+    """Return whether a tracked file differs from a tree, even with `skip-worktree` or `assume-unchanged`."""
     return _has_changes([file], tree) or _has_hidden_edits(file)
 
 
