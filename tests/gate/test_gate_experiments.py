@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -39,6 +40,24 @@ scenarios:
     steps: [{fault: kill, target: {names: [a]}, hold: 1s}, {wait: 4s}]
     objectives: [{recover: up, within: 3s, disturbance: optional}]
 """
+ROUTES = """\
+version: 1
+project: mesh
+channels: [{id: own, webhook: {url: {env: URL}, secret: {env: SECRET}}}]
+routes: [{id: everything, to: [own]}]
+nightly: {trigger: nightly}
+rules: {close_after: 1}
+"""
+
+
+def list_occasions(*results):
+    return re.findall(r"(?m)^own: ([\w-]+):", command("notify", "preview", "--history=results/empty", *results).out)
+
+
+def is_ready():
+    site = f"results/{len(list(Path('results').iterdir()))}"
+    assert command("dashboard", "export", site).code == 0
+    return "✓ ready" in Path(site, "badge/release.svg").read_text()
 
 
 def start_slow_project(folder, monkeypatch, limit=LAX):
@@ -114,6 +133,24 @@ def test_history_commands_label_experiments(tmp_path, monkeypatch):
     assert command("history", "list").out.count("with uncommitted changes") == 1
     rows = json.loads(command("history", "compare", f"commit={first}", f"commit={second}", "--format=json").out)
     assert {row["after"]["verdict"] for row in rows} == {"pass"}
+
+
+@pytest.mark.parametrize("edit", ["a faster system", "a raised limit"])
+def test_an_uncommitted_fix_makes_no_release_ready_and_resolves_no_failure(tmp_path, monkeypatch, edit):
+    """Both happen once the fix is committed."""
+    start_slow_project(tmp_path, monkeypatch, STRICT)
+    Path("chaos-notify.yaml").write_text(ROUTES)
+    commit_and_push()
+    failure = imported_run()
+    commit_and_push()
+    if edit == "a raised limit":
+        write_scenarios("a", limit=LAX)
+    else:
+        Path("mesh.yaml").write_text(MESH % FAST)
+    experiment = imported_run()
+    assert (list_occasions(failure, experiment), is_ready()) == (["first-failure"], False)
+    commit_and_push()
+    assert (list_occasions(failure, experiment, imported_run()), is_ready()) == (["first-failure", "recovered"], True)
 
 
 @pytest.mark.nightly

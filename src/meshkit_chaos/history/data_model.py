@@ -236,6 +236,11 @@ class PastScenario(Struct, frozen=True, kw_only=True):
         return not any(run.invalidated for run in self.runs)
 
     @property
+    def is_experimental_pass(self) -> bool:
+        """Whether a developer's other files passed, which shows nothing about the labelled commit."""
+        return self.verdict == "pass" and self.context.is_experiment
+
+    @property
     def simulated(self) -> bool:
         """Whether any run was simulated, which makes the result no evidence about a real build."""
         return any(run.simulated for run in self.runs)
@@ -293,6 +298,7 @@ class ResultCell(Struct, frozen=True, kw_only=True, gc=False):
     counts: bool
     simulated: bool = False
     watched: bool = False
+    is_experimental_pass: bool = False
     runs: int = 0
     window: int = 0
     slowest: str = ""

@@ -16,10 +16,10 @@ import sqlalchemy as sa
 from sqlalchemy.engine import Connection
 
 from meshkit_chaos.history import schema_compatibility_checks
-from meshkit_chaos.history.data_model import DeployedExecutable, OverviewReader, PastInvocation, ResultCell
+from meshkit_chaos.history.data_model import DeployedExecutable, OverviewReader, PastInvocation, ResultCell, RunContext
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.index_reader import SIMULATED_BINARIES, IndexReader
-from meshkit_chaos.history.index_tables import invocations, objectives, results, runs, strikes
+from meshkit_chaos.history.index_tables import contexts, invocations, objectives, results, runs, strikes
 from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET
 from meshkit_chaos.history.overview_table_cells import slowness_key
 from meshkit_chaos.history.row_mapping import invocation_from_row
@@ -28,6 +28,7 @@ from meshkit_chaos.run_journal.executable_info import BinaryFacts
 _SIMULATED: Final = runs.c.binaries.like(SIMULATED_BINARIES)
 _BATCH_SIZE: Final = 500
 _EXECUTABLES: Final = msgspec.json.Decoder(tuple[BinaryFacts, ...])
+_CONTEXT: Final = msgspec.json.Decoder(RunContext)
 _SUBJECT: Final = msgspec.json.Decoder(dict[str, str])
 
 
@@ -120,6 +121,7 @@ def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterat
     simulated = {result for result, was, _ in ran if was}
     watched = _observation_only_results(connection, counted.keys() - {result for result, _, has_fault in ran if has_fault})
     windows = _widest_windows(connection, invocation_ids, counted)
+    experiments = _find_experiments(connection, invocation_ids)
     slowest: dict[int, Any] = {}
     timed = (
         sa.select(runs.c.result, objectives.c.name, objectives.c.lo, objectives.c.hi, objectives.c.limit)
@@ -153,6 +155,7 @@ def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterat
             counts=not invalidated,
             simulated=result in simulated,
             watched=result in watched,
+            is_experimental_pass=verdict == "pass" and (invocation, scenario) in experiments,
             runs=counted[result],
             window=windows.get(result, 0),
             slowest=time.name if time else "",
@@ -173,6 +176,14 @@ def _observation_only_results(connection: Connection, without_fault: AbstractSet
         query = query.where(objectives.c.lo.is_not(None), runs.c.result.in_(every[start : start + _BATCH_SIZE]))
         timed.update(connection.execute(query).scalars())
     return frozenset(without_fault - timed)
+
+
+def _find_experiments(connection: Connection, invocation_ids: Sequence[str]) -> set[tuple[str, str]]:
+    """Return the invocation and scenario of each result that is a developer's experiment."""
+    if not schema_compatibility_checks.is_readable(connection, "contexts"):
+        return set()
+    rows = connection.execute(sa.select(contexts).where(contexts.c.invocation.in_(invocation_ids)))
+    return {(row.invocation, row.scenario) for row in rows if _CONTEXT.decode(row.context).is_experiment}
 
 
 def _widest_windows(connection: Connection, invocation_ids: Sequence[str], run_counts: Mapping[int, int]) -> dict[int, int]:

@@ -234,6 +234,7 @@ def _query_history(
         """Return the newest ``count`` results of each scenario that have these subject labels."""
         query = ResultQuery(scenarios=names, subject=cluster_filter | subject, newest=count * max(len(scope), 1))
         found = filterfalse(jobs.is_misplaced_pass, history.results(query) if names else ())
+        found = filterfalse(lambda one: one.is_experimental_pass, found)
         return apply_renames((one for one in found if not scope or jobs.job_of(one).environment == environment), renames)
 
     every = query_results(TOTAL_RESULT_LIMIT)
@@ -241,7 +242,7 @@ def _query_history(
     labels = sorted({label, *(one.subject.get("branch", "") for one in (*every, *nights) if branch_of(one) == branch)} - {""})
     on_branch = [one for name in labels for one in query_results(BRANCH_RESULT_LIMIT, branch=name)] if branch else every
     branch_nightly = query_results(BRANCH_RESULT_LIMIT, **{**nightly, "branch": label}) if nightly and branch else []
-    counting = tuple(one for one in results if one.counts)
+    counting = tuple(one for one in results if one.counts and not one.is_experimental_pass)
     known = {branch_of(one) for one in (*every, *nights, *branch_nightly) if _is_nightly(one, nightly)}
     same_commit: Sequence[PastScenario] = ()
     if cluster and (commit := invocation.subject.get("commit")) and any(one.verdict == "fail" for one in counting):
@@ -609,7 +610,7 @@ def is_same_build(first: PastScenario, second: PastScenario) -> bool:
 
 def find_later_pass(result: PastScenario, later: Iterable[PastScenario]) -> PastScenario | None:
     """Return the first later pass of the same build in the same cluster, which shows that a failure is flaky."""
-    same_cluster = (one for one in later if cluster_of(one) == cluster_of(result))
+    same_cluster = (one for one in later if cluster_of(one) == cluster_of(result) and not one.is_experimental_pass)
     passes = [
         one
         for one in same_cluster

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 from urllib.parse import quote
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.dashboard.release_readiness.branch_flakiness import RecentNights, summarize_recent_nights
 from meshkit_chaos.dashboard.release_readiness.overridden_failures import NO_WAIVERS, Waivers
@@ -222,10 +222,11 @@ def build_readiness(
 
 
 def _group_cells(cells: Iterable[ResultCell]) -> tuple[dict[str, list[ResultCell]], dict[str, list[ResultCell]]]:
-    """Group the results by scenario and by invocation, newest first."""
+    """Group the results by scenario and by invocation, newest first. A pass of a developer's other files does not count."""
     by_scenario: dict[str, list[ResultCell]] = {}
     by_invocation: dict[str, list[ResultCell]] = {}
-    for cell in sorted(cells, key=lambda one: (one.at, one.invocation), reverse=True):
+    marked = (structs.replace(one, counts=False) if one.is_experimental_pass else one for one in cells)
+    for cell in sorted(marked, key=lambda one: (one.at, one.invocation), reverse=True):
         by_scenario.setdefault(cell.scenario, []).append(cell)
         by_invocation.setdefault(cell.invocation, []).append(cell)
     return by_scenario, by_invocation
