@@ -60,6 +60,13 @@ def test_an_unfinished_search_lists_its_main_suspect_first() -> None:
     assert f"8 commits: {search.history.commits[17].short}, " in describe_outcome(search, state)
 
 
+def test_an_unfinished_search_reports_that_only_the_confirmation_remains() -> None:
+    """Its certainty is already high enough, so "not finished" alone would puzzle the reader."""
+    search, _ = run_search(make_commit_range(30), simulate_failure_from(17))
+    state = SearchState(outcome="unfinished", suspects=Suspects(1 << 17, 0.99), likeliest=Suspects(1 << 17, 0.99))
+    assert describe_outcome(search, state).endswith("(99 % certain), but has not confirmed that yet")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("rate", [1, 0.5, 0.2])
 def test_answers_given_with_95_percent_are_right_that_often(rate: float) -> None:

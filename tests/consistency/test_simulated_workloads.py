@@ -539,6 +539,7 @@ def test_a_member_that_stops_catching_up_has_lost_what_it_lacks(monkeypatch, kin
     assert (finding.verdict, finding.history.anomalies) == (("fail", {"lost": lost}) if lost else ("inconclusive", {}))
     assert re.search(r"node-2 has \d+ values \(\d+ missing\)", finding.sentence)
     assert "raise `rollback.within`" in finding.hint
+    assert finding.hint.startswith("check the data") == bool(lost)
 
 
 @pytest.mark.parametrize("kind", ["set", "log", "stream"])

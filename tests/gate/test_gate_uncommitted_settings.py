@@ -72,6 +72,7 @@ def test_a_failure_with_edited_settings_names_them_and_still_blocks(tmp_path, mo
     Path("mesh.yaml").write_text(MESH % SLOW)
     imported_run()
     git("checkout", "mesh.yaml")
+    assert "override the failure" in gate_decision()["items"][0]["remedy"]
     imported_run()
     (item,) = gate_decision()["items"]
     assert (item["code"], "failed with uncommitted changes in 'mesh.yaml'" in item["sentence"]) == ("failed", True)

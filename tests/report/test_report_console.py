@@ -14,6 +14,7 @@ from msgspec import structs
 from report_strategies import invocations
 from rich.console import Console
 
+from meshkit_chaos.faults.member_action_types import Kill, SelectVersion, Start
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict
@@ -52,6 +53,15 @@ def test_progress_summarises_a_run_in_a_few_lines(golden) -> None:
 def test_bad_news_is_marked(event: ev.AnyEvent, expected: str) -> None:
     """Problems have their own marker, and no control character reaches the terminal."""
     assert ProgressFormatter().line(ev.Entry(seq=0, t=5, event=event)) == f"   0.0s {expected}"
+
+
+def test_the_start_of_an_upgraded_member_is_not_called_a_revert() -> None:
+    """A later revert of the same step is one, such as when the first version is restored."""
+    calls = (SelectVersion("a", "new"), Kill("a"))
+    upgrade = ev.FaultIntended(node="n", fault="upgrade", members=("a",), calls=calls, undo=(Start("a"),), deadline=9)
+    revert = ev.RevertIntended(node="n", members=("a",), calls=(Start("a"),), deadline=9)
+    lines = format_progress_lines(tuple(ev.Entry(seq=0, t=5, event=event) for event in (upgrade, revert, revert)))
+    assert [line.split()[1:] for line in lines[1:]] == [["start", "a"], ["revert", "start", "a"]]
 
 
 def test_every_event_kind_has_a_description() -> None:

@@ -48,6 +48,8 @@ def describe_outcome(search: CulpritSearch, state: SearchState) -> str:
             if state.suspects.certainty < _MIN_CERTAINTY_SHOWN:
                 return "The search is not finished, and the runs so far point to no commit"
             suspects = _describe_commits(search, commits, first=state.likeliest.commits if state.likeliest else 0)
+            if state.likeliest is not None and state.likeliest.certainty >= search.settings.certainty:
+                return f"The search is not finished: it points to {suspects} {certain}, but has not confirmed that yet"
             return f"The search is not finished. Remaining suspects: {suspects} {certain}"
         case _:
             assert_never(state.outcome)

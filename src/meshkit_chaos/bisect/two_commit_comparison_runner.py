@@ -194,10 +194,9 @@ def _run_pairs(
     for number in range(min(MAX_PAIRS, pair_count + pair_count // 2)):
         for scenario in (one for one in scenarios if _needs_another_pair(trials[one.id], pair_count)):
             if comparison.time_budget is not None and clock.monotonic_ns() - start_ns >= comparison.time_budget.ns:
-                return (
-                    trials,
-                    f"The budget of {comparison.time_budget} was used up after {number} of {pair_count} pairs of runs.",
-                )
+                when = f"after {number} of {pair_count} pairs of runs"
+                when = when if number < pair_count else "before all pairs without a verdict were repeated"
+                return trials, f"The budget of {comparison.time_budget} was used up {when}."
             injection_point, order = (
                 comparison.choose_injection(scenario, number),
                 rng.sample([comparison.base, comparison.head], 2),

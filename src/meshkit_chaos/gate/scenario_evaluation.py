@@ -366,8 +366,10 @@ def _check_failures(case: RequiredScenario) -> Item | None:
                 return make_item(case, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
             if bad and not case.own and (missing := _check_missing_result(case)) is not None and missing.commands:
                 remedy = f"{_FIX_REMEDY}; or, because an override needs a result for this build, first {_RERUN_REMEDY}"
-                if result.context.edited_files or result.context.checkout:
+                if result.context.edited or result.context.checkout:
                     remedy = f"{_CLEAN_RUN_REMEDY}; if that run deploys the same binaries, the failure then needs an override"
+                elif result.context.edited_settings:
+                    remedy = f"{_CLEAN_RUN_REMEDY}; then override the failure, unless `binaries` contains those files"
                 item = make_item(case, "failed", sentence, remedy=remedy, commands=list(missing.commands), verdict="fail")
                 return with_environment_step(item, *split_by_environment(case))
             return _override_item(case, result, sentence, objectives=bad)

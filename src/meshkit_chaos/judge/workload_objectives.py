@@ -35,6 +35,10 @@ _DISAGREEMENT_HINT: Final = (
     "if the members only need longer to catch up, raise `rollback.within`; if replicas or shards may lack data, make the read "
     "succeed only on a member that has all of it"
 )
+_DIVERGENCE_HINT: Final = (
+    "check the data and logs of the members that lack values; if they only pause while they catch up, raise "
+    "`rollback.within`; if replicas or shards may lack data, make the read succeed only on a member that has all of it"
+)
 _SUSPICIOUS_CAS_FAILURES: Final = 50
 """Contention fails many compare-and-sets, but hardly this many without one success."""
 
@@ -87,16 +91,16 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         untested=coverage.removeprefix("; "),
         witness=tuple(_to_witness(one) for anomaly in result.anomalies for one in anomaly.witness),
     )
-    hint = _add_final_read_advice(_build_hint(record, workload, result, verdict), workload, verdict, doubt)
+    hint = _add_final_read_advice(_build_hint(record, workload, result, verdict), workload, verdict, doubt, has_loss=bool(lost))
     return build(
         verdict=verdict, sentence=f"{name}: {sentence}", hint=hint, evidence=tuple(seq for seq, _ in ends), history=facts
     )
 
 
-def _add_final_read_advice(hint: str, workload: Workload, verdict: VerdictName, doubt: str) -> str:
+def _add_final_read_advice(hint: str, workload: Workload, verdict: VerdictName, doubt: str, *, has_loss: bool) -> str:
     """Adapt a hint to a final read that did not give one answer."""
     if doubt.startswith("the members still returned"):
-        return _DISAGREEMENT_HINT
+        return _DIVERGENCE_HINT if has_loss else _DISAGREEMENT_HINT
     if (verdict, doubt) == ("inconclusive", _NOT_GRANTED) and "acquire" in workload.operations:
         return "; ".join(filter(None, (_LEASE_HINT, hint)))
     if (verdict, doubt) == ("inconclusive", _UNFINISHED):

@@ -15,7 +15,7 @@ from typing import Final
 from meshkit_chaos.faults import lever_name
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Repetition, Verdict, VerdictName
-from meshkit_chaos.report.event_descriptions import EventDescription, describe_event, describe_targets
+from meshkit_chaos.report.event_descriptions import EventDescription, describe_event, describe_targets, format_members
 from meshkit_chaos.report.scenario_row_key_facts import (
     explain_scenario_verdict,
     find_key_measurement,
@@ -64,6 +64,7 @@ class ProgressFormatter:
         self._roles: Mapping[str, str] = {}
         self._quiet = self._deployed = self._start_failed = False
         self._damaging: set[str] = set()
+        self._upgrading: set[str] = set()
 
     def line(self, entry: ev.Entry) -> str | None:
         """Return the progress line for a journal entry, without a newline, or None if the entry is too minor to show."""
@@ -75,6 +76,11 @@ class ProgressFormatter:
                 self._roles, self._quiet, self._deployed = describe_targets(plan), plan.quiet, deployed
             case ev.FaultIntended(node=node, calls=calls) if "damage-file" in map(lever_name, calls):
                 self._damaging.add(node)
+            case ev.FaultIntended(node=node, calls=calls) if "select-version" in map(lever_name, calls):
+                self._upgrading.add(node)
+            case ev.RevertIntended(node=node, members=members, calls=calls) if calls and node in self._upgrading:
+                self._upgrading.remove(node)  # this ends the step's outage, but "revert" would read as a rollback
+                description = EventDescription("start", format_members(members))
             case ev.EffectObserved(node=node, bit=True) if node in self._damaging:  # only this event names the file
                 description = EventDescription(description.word, description.text)
             case ev.StartFailed():
