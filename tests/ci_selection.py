@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import zlib
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -16,8 +17,8 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "bisect/test_bisect_real_systems.py::test_repeatedly_killed_search_still_finishes": 0,
     "bisect/test_bisect_search.py::test_answers_given_with_95_percent_are_right_that_often": 1,
     "campaign/test_simulated_shard_leaders.py::test_each_shard_has_a_leader_of_its_own": 3,
-    "ci/test_ci_trusted_jobs.py::test_head_in_the_workflow_input_is_the_pipelines_commit": 1,
     "ci/test_ci_trusted_jobs.py::test_attempts_of_one_pipeline_run_are_no_renewals": 0,
+    "ci/test_ci_trusted_jobs.py::test_head_in_the_workflow_input_is_the_pipelines_commit": 1,
     "ci/test_gate_across_environments.py::test_a_cluster_inherits_the_failures_of_its_file": 0,
     "ci/test_gate_across_environments.py::test_a_failure_from_a_subdirectory_can_be_confirmed_as_fixed": 0,
     "ci/test_gate_across_environments.py::test_a_fix_is_confirmed_in_the_failing_environment_after_a_rename": 0,
@@ -30,6 +31,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "ci/test_project_summary.py::test_no_recovery_is_reported_while_the_failing_environment_is_missing": 0,
     "cli/test_cli_new.py::test_generated_tests_define_custom_metrics": 1,
     "cli/test_cli_new.py::test_tests_are_generated_for_every_kind_of_scenario": 2,
+    "cluster/test_cluster_crashes.py::test_faults_expire_or_are_recovered": 1,
     "conformance/test_conformance_network.py::test_network_faults_pass_conformance_checks_on_real_links": 9,
     "conformance/test_fault_matrix.py::test_fault_combinations_on_the_simulated_mesh": 8,
     "consistency/test_simulated_workloads.py::test_the_final_read_waits_until_members_agree": 6,
@@ -37,13 +39,16 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
         "primary-cut-off--network-0",
     ),
     "consistency/test_workloads_on_real_systems.py::test_stand_in_fails_only_with_a_bug": ("late-writes-0",),
+    "containers/test_compose_conformance.py::test_faults_pass_conformance_checks_on_containers": 1,
     "containers/test_compose_crashes.py::test_deployed_project_is_removed_after_any_kill": 1,
+    "containers/test_compose_crashes.py::test_running_project_is_restored_after_any_kill": 0,
     "containers/test_compose_crashing_clients.py::test_a_client_at_the_servers_address_is_left_alone": ("own",),
     "containers/test_compose_etcd.py::test_member_leaves_and_rejoins_with_a_new_container": 0,
     "containers/test_compose_etcd.py::test_metrics_come_from_the_projects_own_prometheus": 0,
     "containers/test_compose_files.py::test_engine_behind_ssh_works": 0,
     "containers/test_compose_files.py::test_engine_behind_tls_works_via_a_docker_context": 0,
-    "containers/test_compose_ground_truth.py::test_examples_get_the_right_verdict": 2,
+    "containers/test_compose_ground_truth.py::test_examples_get_the_right_verdict": 1,
+    "containers/test_compose_isolation.py::test_every_fault_leaves_the_teams_stack_untouched": 0,
     "containers/test_compose_outages.py::test_engine_outage_until_the_run_ends_is_cleaned_up": 0,
     "containers/test_compose_partitions.py::test_a_proxy_is_cut_off_or_named": 2,
     "containers/test_compose_rollback.py::test_a_cpu_limit_is_lifted_although_it_starves_the_health_check": 0,
@@ -51,10 +56,13 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
         "kill staging-worker-1-the service worker is no longer running",
     ),
     "containers/test_compose_rollback.py::test_the_run_waits_for_a_rare_health_check": 0,
+    "containers/test_compose_upgrades.py::test_containers_are_replaced_with_their_volumes_and_roll_back": 1,
+    "containers/test_compose_workloads.py::test_both_kinds_of_client_find_lost_writes": 0,
     "containers/test_init_from_stacks.py::test_a_starter_scenario_measures_the_health_check": 0,
     "containers/test_init_from_stacks.py::test_etcd_elects_another_leader": 0,
     "dashboard/cache/test_dashboard_cache_invalidation.py::test_cache_matches_database_after_many_changes": 0,
     "dashboard/changes/test_dashboard_change_points.py::test_false_alarm_rate_per_page_is_at_most_one_percent": 1,
+    "dashboard/server/test_dashboard_concurrency.py::test_no_reader_meets_an_error_while_others_write": 1,
     "dashboard/server/test_dashboard_schemathesis.py::test_generated_requests_do_not_break_the_api": 0,
     "dashboard/test_dashboard_browser.py::test_every_page_renders_cleanly_in_a_browser": 6,
     "dashboard/test_dashboard_browser_interaction.py::test_everything_is_reached_by_tab": 3,
@@ -67,6 +75,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "gate/test_gate_intermittent_failures.py::test_documented_tables_match_the_simulation": 0,
     "gate/test_gate_model_based.py::test_combinations_of_policy_options_have_no_dead_end": 0,
     "gate/test_gate_model_based.py::test_matching_by_digest_agrees_with_its_oracle_and_has_no_dead_end": 1,
+    "gate/test_gate_model_based.py::test_several_environments_agree_with_the_oracle_and_have_no_dead_end": 0,
     "gate/test_gate_model_based.py::test_the_gate_agrees_with_the_oracle_and_has_no_dead_end": 1,
     "gate/test_gate_moved_files.py::test_the_advice_uses_the_scenarios_own_environment": 2,
     "gate/test_gate_moves_and_relabels.py::test_a_failure_stays_required_after_its_label_is_renamed": 2,
@@ -87,9 +96,14 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "ground_truth/test_truth_examples.py::test_each_time_belongs_to_one_injection": 23,
     "ground_truth/test_truth_real.py::test_a_real_run_has_no_wrong_verdict": ("0", "1"),
     "history/test_history_partial_pull.py::test_old_results_that_close_the_gate_are_pulled": 1,
+    "history/test_history_postgres.py::test_concurrent_writers_store_each_invocation_once": 0,
     "history/test_history_postgres.py::test_prune_can_exceed_the_servers_lock_limit": 0,
     "history/test_history_projects.py::test_a_fork_that_joined_a_project_can_leave_it": 5,
     "history/test_history_projects.py::test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_names": 1,
+    "history/test_history_versions.py::test_both_versions_notify_each_cause_once": 1,
+    "history/test_history_versions.py::test_first_release_shares_a_remote_with_pass_markers": 1,
+    "history/test_history_versions.py::test_the_first_release_and_this_one_write_one_index": 1,
+    "history/test_history_versions.py::test_updates_and_prunes_of_one_version_hold_for_the_other": 1,
     "judge/test_range_gaps.py::test_gap_gives_unknown_or_the_true_state": 5,
     "lab/test_lab_crashes.py::test_killed_runner_leaves_nothing_behind": 2,
     "lab/test_lab_demo.py::test_demo_runs_twice_in_a_row": 0,
@@ -101,7 +115,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "lab/test_lab_meshkit.py::test_stand_in_without_bugs_passes_every_scenario": ("leader-frozen", "mesh-split"),
     "lab/test_lab_meshkit_nightly.py::test_failure_blocks_releases_until_it_is_fixed": 0,
     "lab/test_lab_network.py::test_two_concurrent_networks_do_not_interfere": 0,
-    "lab/test_lab_packs.py::test_unedited_pack_gets_its_documented_verdicts": ("etcd", "meshkit", "nats", "redis-sentinel"),
+    "lab/test_lab_packs.py::test_unedited_pack_gets_its_documented_verdicts": ("etcd", "meshkit"),
     "lab/test_lab_persistent_environment.py::test_runs_are_rejected_until_recover_if_both_are_dead": ("leader-killed-long",),
     "lab/test_lab_shrink.py::test_shrink_reduces_the_scenario_to_the_leader_kill": 0,
     "lab/test_lab_storm.py::test_disrupted_run_leaves_nothing_and_never_falsely_passes": 2,
@@ -121,6 +135,8 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "notify/test_success_responses.py::test_every_request_of_a_tracker_is_checked": 2,
     "notify/test_ticket_network_faults.py::test_network_faults_lose_and_duplicate_nothing_for_many_seeds": 0,
     "packs/test_packs.py::test_pack_scenario_tests_pass": 1,
+    "pipelines/test_azure_pipelines.py::test_environment_parameter_replaces_that_of_the_cluster": 1,
+    "pipelines/test_azure_pipelines.py::test_nightly_run_opens_gate_only_for_its_commit": 0,
     "pipelines/test_azure_pipelines.py::test_override_opens_gate_only_if_another_person_approved": 0,
     "pipelines/test_azure_pipelines.py::test_rerun_publishes_again_but_failure_still_blocks": 0,
     "pipelines/test_gated_release.py::test_earlier_workflows_keep_working_and_their_results_survive_an_upgrade": 1,
@@ -129,8 +145,10 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "pipelines/test_github_workflows.py::test_composite_action_runs_in_user_workflow": ("3/3-failure",),
     "pipelines/test_gitlab_pipelines.py::test_each_job_recovers_with_its_own_installation_and_removes_it": 1,
     "pipelines/test_gitlab_pipelines.py::test_each_shard_is_stored_by_its_own_job": 0,
+    "pipelines/test_gitlab_pipelines.py::test_from_an_empty_repository_to_an_overridden_release": 0,
     "pipelines/test_jenkins_example.py::test_the_install_script_installs_the_pinned_versions": 0,
     "pipelines/test_nightly_notifications.py::test_missing_night_is_notified_once_after_failed_delivery": 0,
+    "pipelines/test_nightly_notifications.py::test_ticket_is_opened_updated_and_closed_across_nights": 0,
     "pipelines/test_pipeline_check_repository.py::test_caller_must_grant_the_permissions_of_the_workflow": 1,
     "pipelines/test_pipeline_check_repository.py::test_following_a_hint_gives_a_clean_check": 10,
     "pipelines/test_pipeline_check_repository.py::test_requirement_must_select_enough_scenarios": 4,
@@ -140,6 +158,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "plugins/test_plugins.py::test_a_bug_in_a_channel_fails_the_command_and_leaves_no_message_claimed": 1,
     "plugins/test_plugins.py::test_a_bug_in_a_plugin_fault_is_named_and_leaves_nothing": 3,
     "plugins/test_plugins.py::test_a_secret_that_a_channel_reads_as_documented_is_not_stored": 1,
+    "public/test_compatibility.py::test_a_users_program_goes_on_working": 1,
     "simulation/test_estimator_ground_truth.py::test_interval_contains_the_truth_for_many_seeds": 1,
     "simulation/test_simulated_runs.py::test_every_invariant_holds_for_many_seeds": 0,
 }
@@ -156,28 +175,47 @@ ONE_CASE = (
 )
 """Path prefixes of the most expensive suites. CI runs one case of each of their slow tests that ``SAMPLES`` does not list."""
 
-TWO_CASES = (
-    "bisect/test_bisect_interpreted_projects.py",
-    "consistency/test_simulated_workloads.py",
-    "gate/test_gate_advice.py",
-    "gate/test_gate_base_files.py",
-    "gate/test_gate_manual_runs.py",
-    "gate/test_gate_messages.py",
-    "gate/test_gate_movable_names.py",
-    "gate/test_gate_moved_files.py",
-    "gate/test_gate_moves_and_relabels.py",
-    "gate/test_gate_recorded_paths.py",
-    "gate/test_gate_release_branches.py",
-    "gate/test_gate_renamed_ports.py",
-    "gate/test_gate_requirements_from_git.py",
-    "gate/test_gate_run_settings.py",
-    "gate/test_gate_scripts.py",
-    "gate/test_gate_stored_decisions.py",
-    "gate/test_gate_weaker_runs.py",
-    "history/test_history_projects.py",
-    "pipelines/test_pipeline_check_repository.py",
-)
-"""Files in which each case builds a repository or simulates a run. CI runs two cases of each test outside ``SAMPLES``."""
+ONE_TEST_IN = {
+    "api/test_api.py": 2,
+    "api/test_api_rollback.py": 2,
+    "bisect/test_bisect_interpreted_projects.py": 3,
+    "ci/test_ci_run_job.py": 2,
+    "ci/test_ci_trusted_jobs.py": 3,
+    "ci/test_gate_": 3,
+    "cli/test_cli_new.py": 2,
+    "cli/test_cli_shrink.py": 2,
+    "consistency/test_simulated_workloads.py": 2,
+    "consistency/test_workloads_on_real_systems.py": 3,
+    "containers/test_compose_": 2,
+    "gate/test_gate_advice.py": 3,
+    "gate/test_gate_base_files.py": 2,
+    "gate/test_gate_manual_runs.py": 3,
+    "gate/test_gate_messages.py": 3,
+    "gate/test_gate_movable_names.py": 2,
+    "gate/test_gate_moved_files.py": 2,
+    "gate/test_gate_moves_and_relabels.py": 2,
+    "gate/test_gate_recorded_paths.py": 2,
+    "gate/test_gate_release_branches.py": 3,
+    "gate/test_gate_renamed_ports.py": 2,
+    "gate/test_gate_requirements_from_git.py": 3,
+    "gate/test_gate_run_settings.py": 3,
+    "gate/test_gate_scripts.py": 2,
+    "gate/test_gate_stored_decisions.py": 3,
+    "gate/test_gate_weaker_runs.py": 3,
+    "history/test_history_partial_pull.py": 2,
+    "history/test_history_projects.py": 3,
+    "lab/test_lab_full_disk.py": 2,
+    "lab/test_lab_host_problems.py": 2,
+    "lab/test_lab_network.py": 2,
+    "lab/test_lab_persistent_environment.py": 2,
+    "pipelines/test_pipeline_check_repository.py": 2,
+    "plugins/test_plugins.py": 2,
+}
+"""Path prefixes of suites in which each case builds a repository, simulates a run or deploys a system.
+
+CI runs about one in so many of their tests outside ``SAMPLES``, with at most two cases each. A checksum of the test's name
+decides, so a new test does not change which others run.
+"""
 
 TIMED = (
     "calibration/test_calibrate_attached.py",
@@ -232,23 +270,28 @@ def mark(items: Sequence[pytest.Item]) -> None:
         if path.startswith((*TIMED, "lab/")) or item.get_closest_marker("lab"):
             item.add_marker(pytest.mark.timed)
     for name, all_cases in cases.items():
-        if name in SAMPLES:
-            omitted = list(_cases_outside_sample(all_cases, SAMPLES[name]))
-        elif name.startswith(ONE_CASE):
-            omitted = [one for one in all_cases if one.get_closest_marker("slow") and not one.get_closest_marker("nightly")][1:]
-        elif name.startswith(TWO_CASES) and "golden" not in getattr(all_cases[0], "fixturenames", ()):  # those stay quick
-            omitted = list(_cases_outside_sample(all_cases, 2))
-        else:
-            continue
-        for item in omitted:
+        for item in _omitted_cases(name, all_cases):
             item.add_marker(pytest.mark.nightly)
     for item in items:
         if item.get_closest_marker("nightly"):
             item.add_marker(pytest.mark.slow)
 
 
+def _omitted_cases(name: str, cases: Sequence[pytest.Item]) -> Iterable[pytest.Item]:
+    """Return the cases of a test that only ``make nightly`` runs."""
+    if name in SAMPLES:
+        return _cases_outside_sample(cases, SAMPLES[name])
+    is_golden = "golden" in getattr(cases[0], "fixturenames", ())  # `make golden` runs only quick tests
+    one_in = next((count for prefix, count in ONE_TEST_IN.items() if name.startswith(prefix) and not is_golden), 1)
+    if zlib.crc32(name.encode()) % one_in:
+        return cases
+    if name.startswith(ONE_CASE):
+        return [one for one in cases if one.get_closest_marker("slow") and not one.get_closest_marker("nightly")][1:]
+    return _cases_outside_sample(cases, 2) if one_in > 1 else ()
+
+
 def _cases_outside_sample(cases: Sequence[pytest.Item], sample: int | tuple[str, ...]) -> Iterator[pytest.Item]:
-    """Return the cases of a test that CI does not run."""
+    """Return the cases that are not among the given ids, or not among so many evenly spaced cases."""
     if isinstance(sample, tuple):
         return (case for case in cases if case.callspec.id not in sample)
     kept = {number * len(cases) // sample for number in range(sample)}

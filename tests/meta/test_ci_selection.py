@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ci_selection import ONE_CASE, SAMPLES, TESTS, TIMED
+from ci_selection import ONE_CASE, ONE_TEST_IN, SAMPLES, TESTS, TIMED
 
 
 @pytest.mark.parametrize("name", SAMPLES)
@@ -14,7 +14,7 @@ def test_a_sampled_test_exists(name: str) -> None:
     assert f"def {function}(" in (TESTS / file).read_text(encoding="utf-8")
 
 
-@pytest.mark.parametrize("beginning", sorted({*TIMED, *ONE_CASE}))
+@pytest.mark.parametrize("beginning", sorted({*TIMED, *ONE_CASE, *ONE_TEST_IN}))
 def test_a_listed_path_exists(beginning: str) -> None:
     """After a rename, a test would lose its retry, or CI would run all its cases."""
     assert any(TESTS.glob(f"{beginning}*"))
