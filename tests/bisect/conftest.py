@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from made_up_repository import MadeUpRepository
 
-for directory in ("notify", "pipelines", "history"):
+for directory in ("notify", "pipelines", "history", "gate", "run"):
     sys.path.append(str(Path(__file__).parents[1] / directory))
 
 

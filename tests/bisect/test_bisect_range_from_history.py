@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
+from gate_repository import git
+from life_model import MESH, SLOW
 from msgspec import structs
+from real_repository import commit_and_push, imported_run, start_repository
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
 from meshkit_chaos.bisect.inputs_from_history import RecordedFailure, find_recorded_failures
+from meshkit_chaos.bisect.search_orchestration import find_failed_night
+from meshkit_chaos.bisect.single_commit_runner import CommitOptions
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunContext
 from meshkit_chaos.history.in_memory import MemoryHistory
 
@@ -96,3 +103,56 @@ def test_a_developers_experiments_bound_no_range(context, expected):
         MemoryHistory(scenarios=results), scenarios=["killed"], environment_class="lab", branch=None
     )
     assert (found.good, found.bad, found.current) == (*expected, not context.ci_run)
+
+
+PARENTS = {"b": "a", "c": "b", "d": "c", "p": "b", "q": "b"}
+"""The main line is a to d. The branches p and q start at b."""
+
+
+def list_ancestors(commit):
+    return [commit[0] * 40, *list_ancestors(PARENTS[commit[0]])] if commit[0] in PARENTS else ["a" * 40] * (commit[0] == "a")
+
+
+@pytest.mark.parametrize("length", [7, 40])
+@pytest.mark.parametrize(
+    ("signs", "commits", "branches", "expected"),
+    [
+        pytest.param("..x", "bpq", "", ("b", "q", True), id="a sibling passed"),
+        pytest.param(".xx", "bpq", "", ("b", "q", True), id="a sibling failed first"),
+        pytest.param("...x", "abpq", "mmpq", ("b", "q", True), id="a branch's first run failed"),
+        pytest.param("x..", "dba", "", ("b", "d", True), id="older commits were tried afterwards"),
+        pytest.param("x.x.", "bbda", "ppmm", ("a", "d", True), id="the nearest one is flaky"),
+        pytest.param(".xx", "cad", "", ("c", "d", True), id="an old failure was fixed"),
+        pytest.param(".xx", "acd", "", ("a", "c", True), id="in order"),
+        pytest.param(".x.", "acd", "", ("a", "c", False), id="fixed since"),
+        pytest.param(".x", "db", "", ("d", "b", True), id="only a later commit passed"),
+        pytest.param(".x", "yz", "", ("y", "z", True), id="unknown to git"),
+    ],
+)
+def test_the_range_follows_the_ancestry(signs, commits, branches, expected, length):
+    """Developers run commits in any order, and on any branch."""
+    results = [make_nightly_result(at, sign, commits[at] * length, branches[at : at + 1]) for at, sign in enumerate(signs)]
+    (found,) = find_recorded_failures(
+        MemoryHistory(scenarios=results),
+        scenarios=["killed"],
+        environment_class="lab",
+        branch=None,
+        list_ancestors=list_ancestors,
+    )
+    assert (found.good[0], found.bad[0], found.current) == expected
+
+
+def test_the_ancestry_comes_from_the_checkout(tmp_path, monkeypatch):
+    """A branch's first run fails, and then the developer tries the commit at which the branch began."""
+    good = start_repository(tmp_path, monkeypatch)
+    git("switch", "--create", "feature")
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    bad = commit_and_push()
+    imported_run(branch="feature")
+    git("switch", "main")
+    imported_run(commit=good[:8])
+    options = CommitOptions(
+        file=Path("chaos-scenarios.yaml"), environment=None, source=None, variables={}, out=Path("out"), allow_commands=False
+    )
+    found = find_failed_night(options, None, history="chaos-history", branch=None, new=False)
+    assert (found.good, found.bad) == (good[:8], bad)

@@ -1,18 +1,20 @@
 """Finds the inputs for a bisect search in the history: the good and bad commits, and the injection points.
 
 The range matches the suspects on the scenario's page. It is the range of a lasting change, or else runs from the last pass to
-the next failure.
+the next failure. Where runs were not made in the order of the commits, git's ancestry corrects it.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from operator import itemgetter
 from typing import Final
 
 from msgspec import Struct, structs
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
+from meshkit_chaos.gate.candidate_build_matching import MIN_HASH_LENGTH
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_single_fanout, restrict_to_cluster
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
@@ -20,6 +22,8 @@ from meshkit_chaos.trends.lasting_change_summaries import find_lasting_changes, 
 from meshkit_chaos.trends.results_by_branch import branch_of
 from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS, find_explaining_change, find_failure_streak
 
+AncestorLookup = Callable[[str], Sequence[str]]
+"""A function that returns the hashes of a commit and its ancestors, nearest first, or nothing if git does not know it."""
 _MAX_INJECTION_POINTS: Final = 3
 _SEVERITIES: Final = ("low", "medium", "high", "critical")
 
@@ -29,8 +33,8 @@ class RecordedFailure(Struct, frozen=True, kw_only=True):
 
     ``failed`` is the failed result. ``good`` and ``bad`` are commits, and are empty if the history has none. ``aims`` holds the
     seeds and injection times of failed runs, and ``window`` is the range of possible injection times in nanoseconds.
-    ``current`` is true if no pass followed the failure, and ``first`` if it also directly followed a pass. ``besides`` lists
-    what else changed.
+    ``current`` is true if only older commits have passed since the failure, and ``first`` if the failure is the newest
+    result and directly followed a pass. ``besides`` lists what else changed.
     """
 
     failed: PastScenario
@@ -45,7 +49,12 @@ class RecordedFailure(Struct, frozen=True, kw_only=True):
 
 
 def find_recorded_failures(
-    reader: HistoryReader, *, scenarios: Sequence[str], environment_class: str, branch: str | None
+    reader: HistoryReader,
+    *,
+    scenarios: Sequence[str],
+    environment_class: str,
+    branch: str | None,
+    list_ancestors: AncestorLookup = lambda _: (),
 ) -> list[RecordedFailure]:
     """Return the newest failure of each scenario that has failed, most severe first.
 
@@ -56,7 +65,7 @@ def find_recorded_failures(
     found = [
         failure
         for name in scenarios
-        if (failure := _analyze_failure(_load_results(reader, structs.replace(query, scenarios=(name,)))))
+        if (failure := _analyze_failure(_load_results(reader, structs.replace(query, scenarios=(name,))), list_ancestors))
     ]
     return sorted(found, key=lambda failure: -_SEVERITIES.index(failure.failed.severity))
 
@@ -73,7 +82,7 @@ def _load_results(reader: HistoryReader, query: ResultQuery) -> list[PastScenari
     return [one for one in decided if one.subject.get("commit") and not one.context.is_experiment]
 
 
-def _analyze_failure(results: Sequence[PastScenario]) -> RecordedFailure | None:
+def _analyze_failure(results: Sequence[PastScenario], list_ancestors: AncestorLookup) -> RecordedFailure | None:
     """Derive the inputs for a bisect search from the newest failure among a scenario's results (newest first).
 
     The inputs include the good and the bad commit. Return None if no result failed.
@@ -82,7 +91,8 @@ def _analyze_failure(results: Sequence[PastScenario]) -> RecordedFailure | None:
     if failed is None:
         return None
     on_branch = [one for one in results if branch_of(one.subject) == branch_of(failed.subject)]
-    good, bad = _find_good_and_bad(failed, on_branch)
+    places = _place_among_ancestors(results, failed, list_ancestors)
+    good, bad = _find_range_in_ancestry(failed, on_branch, results, list_ancestors) or _find_good_and_bad(failed, on_branch)
     runs = [run for one in on_branch[: on_branch.index(bad) + 1] for run in one.runs if run.verdict == "fail"][::-1]
     missed = Counter(one.name for run in bad.runs for one in run.objectives if one.verdict == "fail" and not one.informational)
     return RecordedFailure(
@@ -94,10 +104,38 @@ def _analyze_failure(results: Sequence[PastScenario]) -> RecordedFailure | None:
             :_MAX_INJECTION_POINTS
         ],
         window=max((run.spread or 0 for run in runs), default=0),
-        current=on_branch[0] is failed,
+        current=all(places.get(one.subject["commit"]) for one in on_branch[: on_branch.index(failed)]),
         first=[one.verdict for one in on_branch[:2]] == ["fail", "pass"],
         besides=describe_other_changes(good, bad) if good else (),
     )
+
+
+def _place_among_ancestors(results: Sequence[PastScenario], of: PastScenario, list_ancestors: AncestorLookup) -> dict[str, int]:
+    """Return the place of each commit label that names the commit of ``of``, which is 0, or one of its ancestors."""
+    labels = {one.subject["commit"] for one in results}
+    lengths = {len(label) for label in labels if len(label) >= MIN_HASH_LENGTH}
+    ancestors = enumerate(list_ancestors(of.subject["commit"]))
+    return {commit[:length]: place for place, commit in ancestors for length in lengths if commit[:length] in labels}
+
+
+def _find_range_in_ancestry(
+    failed: PastScenario, on_branch: Sequence[PastScenario], results: Sequence[PastScenario], list_ancestors: AncestorLookup
+) -> tuple[PastScenario, PastScenario] | None:
+    """Return a good and a bad result whose commits lead to the failed one in that order, or None if git shows none.
+
+    Without an earlier pass on the branch, the good result is the nearest ancestor's, from any branch and any time.
+    """
+    places = _place_among_ancestors(results, failed, list_ancestors)
+    if failed.subject["commit"] not in places:
+        return None
+    good, bad = _find_good_and_bad(failed, [one for one in on_branch if one.subject["commit"] in places])
+    if good is None:
+        placed = [(places[one.subject["commit"]], one) for one in results if one.subject["commit"] in places]
+        failing = {place for place, one in placed if one.verdict == "fail"}
+        good = next((one for place, one in sorted(placed, key=itemgetter(0)) if place not in failing), None)
+    if good is None:
+        return None
+    return good, bad if _place_among_ancestors([good], bad, list_ancestors) else failed
 
 
 def _find_good_and_bad(failed: PastScenario, results: Sequence[PastScenario]) -> tuple[PastScenario | None, PastScenario]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import cache, partial
+from pathlib import Path
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
 from meshkit_chaos.bisect.commit_run_store import TrialStore
@@ -16,8 +18,10 @@ from meshkit_chaos.bisect.untested_changes import describe_untested_changes
 from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.commit_builds.commit_range import Commit
+from meshkit_chaos.commit_builds.git_repository import MAX_COMMITS
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import compute_environment_class
+from meshkit_chaos.git import git_output
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.json_codec import encode_pretty
@@ -63,12 +67,22 @@ def find_failed_night(
     ids = [scenario.id for scenario in select_scenarios(scenarios.scenarios, patterns=[name] if name else [], tags=[])]
     with open_history(history) as opened_history:
         found = find_recorded_failures(
-            opened_history, scenarios=ids, environment_class=compute_environment_class(environment), branch=branch
+            opened_history,
+            scenarios=ids,
+            environment_class=compute_environment_class(environment),
+            branch=branch,
+            list_ancestors=cache(partial(_list_ancestors, options.source or options.file.parent)),
         )
     nights = [night for night in found if (night.first if new else night.current or name)]
     if len(nights) > 1:
         logger.info(f"also failing, but not part of this search: {format_list(night.failed.scenario for night in nights[1:])}")
     return next(iter(nights), None)
+
+
+def _list_ancestors(folder: Path, commit: str) -> list[str]:
+    return git_output(
+        folder, "rev-list", "--topo-order", f"--max-count={MAX_COMMITS}", "--end-of-options", commit, "--"
+    ).split()
 
 
 def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedFailure | None) -> BisectResult:
@@ -132,7 +146,7 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
         branch = failure.failed.subject.get("branch", "") if failure else ""
         result = bisection.result(
             branch=branch,
-            notes=[*build_notes, *_result_notes(edits, failure, stopped)],
+            notes=[*build_notes, *_result_notes(edits, None if search.good else failure, stopped)],
             untested=untested,
             documents_changed=bool(edits),
         )
@@ -196,6 +210,6 @@ def _result_notes(yaml_commits: Sequence[Commit], failure: RecordedFailure | Non
             "with the newest version."
         )
     elif failure is not None and failure.besides:
-        yield f"Between the last passing nightly run and the failing one, {format_list(failure.besides)} also changed."
+        yield f"Between the passing and the failing run in the history, {format_list(failure.besides)} also changed."
     if stop_reason:
         yield stop_reason

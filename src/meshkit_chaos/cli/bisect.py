@@ -168,8 +168,7 @@ def bisect_command(
         raise UsageError("bisect needs a commit on which the scenario passes", hint=hint)
     night = find_failed_night(options, name, history=history, branch=branch, new=new) if has_history else None
     if night is None and (good is None or new):
-        failure = "new failure" if new else "failure"
-        logger.warning(f"nothing to search: the history has no {failure} with a commit in this environment")
+        logger.warning(_describe_nothing_to_search(name, new=new))
         if form == "json":
             click.echo("null")
         return 0
@@ -177,6 +176,12 @@ def bisect_command(
     text = f"\n{format_bisect_text(result)}\nAll runs: {out / PAGE}"
     click.echo(format_json(to_plain_data(result)) if form == "json" else text)
     return 0 if result.is_conclusive else _EXIT_UNFINISHED
+
+
+def _describe_nothing_to_search(name: str | None, *, new: bool) -> str:
+    failure = "new failure" if new else "failure"
+    hint = "" if new or name else "; if a scenario has passed again since it failed, name that scenario"
+    return f"nothing to search: the history has no {failure} with a commit in this environment{hint}"
 
 
 def _parse_certainty(text: str) -> float:
