@@ -135,6 +135,21 @@ def test_history_commands_label_experiments(tmp_path, monkeypatch):
     assert {row["after"]["verdict"] for row in rows} == {"pass"}
 
 
+def test_history_commands_accept_any_name_of_a_commit(tmp_path, monkeypatch):
+    """One run is labelled with a full hash, and the other with an abbreviated one."""
+    first = start_repository(tmp_path, monkeypatch)
+    imported_run()
+    git("tag", "v1")
+    second = commit_and_push()
+    imported_run(commit=second[:9])
+    for name, label in ((first[:8], first), ("v1", first), (second, second[:9]), ("HEAD", second[:9])):
+        (found,) = json.loads(command("history", "list", f"--subject=commit={name}", "--format=json").out)
+        assert found["subject"]["commit"] == label
+        assert command("history", "trend", "a", f"--subject=commit={name}").code == 0
+    assert command("history", "compare", f"commit={first[:7]}", f"commit={second}").code == 0
+    assert command("history", "compare", "commit=0000000", f"commit={second}").code != 0
+
+
 @pytest.mark.parametrize("edit", ["a faster system", "a raised limit"])
 def test_an_uncommitted_fix_makes_no_release_ready_and_resolves_no_failure(tmp_path, monkeypatch, edit):
     """Both happen once the fix is committed."""

@@ -9,6 +9,7 @@ from typing import Any, Final
 import click
 
 from meshkit_chaos.cli.command_group import CommandGroup
+from meshkit_chaos.cli.commit_labels import with_stored_commit
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_key_values
 from meshkit_chaos.errors import ChaosError, UsageError
@@ -126,8 +127,9 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
 @FORMAT
 def list_command(history: str, artifacts: str | None, subject: tuple[str, ...], limit: int, form: str) -> int:
     """List invocations (executions of `meshkit-chaos run`), newest first."""
-    wanted = parse_key_values(subject, option="--subject").items()
+    labels = parse_key_values(subject, option="--subject")
     with open_history(history, artifacts=artifacts) as opened:
+        wanted = with_stored_commit(opened, labels).items()
         found = [one for one in opened.invocations() if wanted <= one.subject.items()]
         simulated = opened.simulated([one.invocation for one in found[:limit]])
         experiments = _find_experiments(opened, found[:limit], dict(wanted)) if form != "json" else {}
@@ -216,7 +218,8 @@ def trend_command(
     wanted = parse_key_values(subject, option="--subject")
     with open_history(history, artifacts=artifacts) as opened:
         found = query_with_current_ids(
-            opened, ResultQuery(scenarios=(scenario,), subject=wanted, newest=limit, invalidated=True)
+            opened,
+            ResultQuery(scenarios=(scenario,), subject=with_stored_commit(opened, wanted), newest=limit, invalidated=True),
         )
         known = () if found else opened.known()
     if not found:
@@ -291,7 +294,7 @@ def _find_results(history: History, selector: str) -> tuple[PastScenario, ...]:
         scenarios = apply_current_ids(scenarios, current_ids(history.known()))
         matching_runs = [(one, run) for one in scenarios for run in one.runs if run.run == selector]
         return tuple(msgspec.structs.replace(one, runs=(run,), objectives={}) for one, run in matching_runs) or scenarios
-    subject = parse_key_values([selector], option="subject")
+    subject = with_stored_commit(history, parse_key_values([selector], option="subject"))
     found = _newest_of_commit(history, ResultQuery(subject=subject, newest=1))
     if not found:
         raise UsageError(

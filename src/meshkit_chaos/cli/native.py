@@ -184,11 +184,13 @@ def _load_binaries_from_history(subject: str, history: str) -> dict[str, BinaryF
 
     Runs that recorded no binaries are skipped. Raises UsageError if none recorded any.
     """
+    from meshkit_chaos.cli.commit_labels import with_stored_commit  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.data_model import ResultQuery  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.project_store_opener import open_history  # noqa: PLC0415  # start-up time
 
     with open_history(history) as reader:
-        results = reader.results(ResultQuery(subject=parse_key_values([subject], option="THEN and NOW")))
+        labels = with_stored_commit(reader, parse_key_values([subject], option="THEN and NOW"))
+        results = reader.results(ResultQuery(subject=labels))
     recorded = [run.executables for result in results for run in result.runs if run.executables]
     if not recorded:
         raise UsageError(

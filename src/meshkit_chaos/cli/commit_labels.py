@@ -1,0 +1,22 @@
+"""The choice of a commit in the history by any of its names: a full or abbreviated hash, a tag or a branch."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from meshkit_chaos.gate.candidate_build_matching import is_same_commit
+from meshkit_chaos.gate.commit_name_resolution import full_hash
+from meshkit_chaos.history.data_model import HistoryReader
+
+
+def with_stored_commit(history: HistoryReader, labels: dict[str, str]) -> dict[str, str]:
+    """Return build labels with the commit spelled as in the history. A name that matches several commits stays as it is."""
+    if not (name := labels.get("commit")):
+        return labels
+    stored = dict.fromkeys(one.subject.get("commit", "") for one in history.invocations())
+    if name in stored:
+        return labels
+    commit = full_hash(name, Path()) or name
+    matches = [one for one in stored if is_same_commit(one, commit)]
+    is_unique = matches and all(is_same_commit(one, max(matches, key=len)) for one in matches)
+    return labels | {"commit": matches[0]} if is_unique else labels
