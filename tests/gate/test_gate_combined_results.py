@@ -176,7 +176,7 @@ def test_advice_names_the_file_of_a_temporary_environment(commit, changes, optio
         ("invalid", SECOND, "assumption", "the cause"),
         ("fail", SECOND, "assumption", "the cause"),
         ("inconclusive", None, "objective", "not measured"),
-        ("inconclusive", SECOND, "", "the run is inconclusive"),
+        ("inconclusive", SECOND, "", "the run is inconclusive (its runner crashed or was killed)"),
     ],
 )
 def test_reason_is_the_check_that_did_not_pass(verdict, time, about, reason):

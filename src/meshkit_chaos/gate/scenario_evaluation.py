@@ -65,6 +65,7 @@ _CLASS_WITH_SUFFIX: Final = re.compile(r"[*?\[]|-[0-9a-f]+$")
 _FIX_REMEDY: Final = "fix it and test the new build"
 _UNTIL_ENOUGH: Final = "; the command stops at a failed run, so repeat it until there are enough runs"
 _RERUN_REMEDY: Final = "run it for this build, and import the results"
+_INTERRUPTIONS: Final = {"aborted": " (it was aborted)", "crashed": " (its runner crashed or was killed)"}
 _CLEAN_RUN_REMEDY: Final = "run it in a clean checkout of this build, and import the results"
 
 
@@ -510,6 +511,7 @@ def _check_newest_result(case: RequiredScenario) -> Item | None:
     found = (find_objective(run, name) for run in result.runs for name in case.counted_objectives(result))
     why = next((f": {one.sentence}" for one in found if one is not None and one.verdict == verdict and one.sentence), "")
     why = "" if why in result.sentence else why
+    why = _INTERRUPTIONS.get(result.runs[-1].outcome, "") + why if verdict == "inconclusive" and len(result.runs) == 1 else why
     sentence, remedy = f"{result.sentence or verdict}{why}", f"{_older_build_advice(case)}{_RERUN_REMEDY}"
     item = _rerun_item(case, codes.get(verdict, "inconclusive"), sentence, remedy=remedy, verdict=verdict)
     return _with_borderline_override(item, case, result)

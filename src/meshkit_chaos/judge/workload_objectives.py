@@ -320,7 +320,9 @@ def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
         (format_duration(abs(time - window.intended)), "before" if time < window.intended else "after")
         for time in (first, last)
     )
-    fault = f"the {window.fault}" + (f" ({window.node})" if sum(one.fault == window.fault for one in windows) > 1 else "")
+    fault = f"the {window.fault}"
+    if sum(one.fault == window.fault for one in windows) > 1:
+        fault += f" of {format_list(window.members)}" * bool(window.version) + f" ({window.node})"
     sent = max(one.start_ns or 0 for one in operations)
     later = dict.fromkeys(
         f"the {one.fault}"
