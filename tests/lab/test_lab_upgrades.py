@@ -7,6 +7,7 @@ import contextlib
 import hashlib
 import json
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -460,6 +461,18 @@ def test_a_new_version_that_refuses_every_write_cannot_pass(place, tmp_path, mem
     share_values(tmp_path)
     run = place.run("trial")
     assert (run.ended(within=90), "either that version is broken" in str(run.verdict().findings)) == (2, True), run.said()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("steps", "after"), [([ONE], "a"), ([ALL], "[ab]"), ([ONE, {"wait": "8s"}, BACK], "a")])
+def test_a_member_that_is_stranded_by_an_upgrade_cannot_pass(place, tmp_path, steps, after):
+    """Its peer accepts writes all the time. The stranded member may run either version."""
+    write_project(tmp_path, {"to": OTHER}, *steps, {"wait": "8s"}, own="1", other="strands-peer")
+    add_set_workload(tmp_path)
+    share_values(tmp_path)
+    run = place.run("trial")
+    assert run.ended(within=90) == 2, run.said()
+    assert re.search(f"b acknowledged no write (after the upgrade of {after}|with the new)", str(run.verdict().findings))
 
 
 @nightly

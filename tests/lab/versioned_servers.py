@@ -37,7 +37,7 @@ while True:
             client.sendall(f"HTTP/1.0 200 OK\\r\\n\\r\\n{values.read_text().split()[7:]}".encode())
             continue
         if path[1:].isdecimal():
-            if VERSION == "read-only":
+            if VERSION == "read-only" or name == "b" and "a strands-peer" in pathlib.Path(starts).read_text():
                 continue
             values.write_text(f"{values.read_text()} {path[1:]}")
         status = 503 if writer == "spoils-data" and path == "/" else 200

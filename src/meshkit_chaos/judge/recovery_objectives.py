@@ -100,7 +100,7 @@ def _judge_origins(
     verdict = worst_verdict(one.verdict for one in results)
     decisive = max((one for one in results if one.verdict == verdict), key=_worst_case_time)
     names = format_list(origin.name for origin in origins if not isinstance(origin, str))
-    return _mention_skipped(_add_hint(decisive, f"evaluated after each of {names}; the worst result counts"), skipped)
+    return _mention_skipped(_add_hint(decisive, f"evaluated separately after {names}; the worst result counts"), skipped)
 
 
 def _was_interrupted(record: Record, objective: Objective, indicator: Indicator, origin: Origin) -> bool:

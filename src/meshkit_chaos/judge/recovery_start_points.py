@@ -21,6 +21,7 @@ from meshkit_chaos.plan import injections_evaluated_by, step_of
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, phase_spans
 from meshkit_chaos.slo import Indicator, Objective
+from meshkit_chaos.text_formatting import format_list
 
 _BACK_TO_BACK_NS: Final = 500 * 10**6
 
@@ -174,13 +175,19 @@ def find_unready_origin(record: Record, objective: Objective) -> Origin | None:
     if window.started_unready is None or begun is None:
         return None
     return Origin(
-        name=f"{window.node} started the new process",
+        name=_describe_start(window),
         node=window.node,
         since=window.intended,
         begun=begun,
         acknowledged=window.started_unready,
         seqs=window.seqs,
     )
+
+
+def _describe_start(window: FaultWindow) -> str:
+    if window.version:
+        return f"{window.node} started {format_list(window.members)} with the {window.version} version"
+    return f"{window.node} started the new process"
 
 
 def _injection_origin(window: FaultWindow) -> Origin | str:
@@ -208,7 +215,7 @@ def _revert_origin(windows: Sequence[FaultWindow]) -> Origin | str:
         failed = f": {pending[0].revert_failed}" if pending[0].revert_failed else ""
         return f"{pending[0].node} was never reverted" + failed
     last = max(windows, key=lambda window: window.reverted or 0)
-    name = f"{last.node} started the new process" if last.restarts and last.acted is not None else f"{last.node} was reverted"
+    name = _describe_start(last) if last.restarts and last.acted is not None else f"{last.node} was reverted"
     together = _reverted_together(last, windows)
     begun = min(max(_revert_span(one)[0], one.starting or 0) for one in together)
     acknowledged = max(_revert_span(one)[1] for one in together)

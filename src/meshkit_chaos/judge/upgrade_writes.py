@@ -10,6 +10,7 @@ from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fa
 
 _MIN_REFUSED: Final = 10
 _ADVICE: Final = "either that version is broken, or the scenario needs a longer `wait` step"
+_PEER_ADVICE: Final = "either the versions cannot work together, or the scenario needs a longer `wait` step"
 
 
 def describe_untested_version(record: Record, writes: Sequence[Operation], *, noun: str) -> str:
@@ -29,6 +30,11 @@ def describe_untested_version(record: Record, writes: Sequence[Operation], *, no
             own = [one for one in writes if one.member == member]
             if _were_all_refused(own, window, [one for one in later if member in one.members], excused=others):
                 return f"{member} acknowledged no {noun} with the new version; {_ADVICE}"
+        for name in sorted(filter(None, writable)) if is_final and len(writable) > 1 else ():
+            if _were_all_refused([one for one in writes if one.member == name], window, later, excused=others):
+                return (
+                    f"{name} acknowledged no {noun} after the {'upgrade' if is_new else 'rollback'} of {member}; {_PEER_ADVICE}"
+                )
     return ""
 
 
