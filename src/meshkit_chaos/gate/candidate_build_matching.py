@@ -37,7 +37,7 @@ def branch_spellings(name: str) -> tuple[str, ...]:
     return tuple(prefix + name for prefix in _BRANCH_PREFIXES)
 
 
-def commit_hash_of(result: PastScenario) -> str:
+def commit_hash_of(result: PastScenario | PastInvocation) -> str:
     """Return a result's ``commit`` label in lower case, or an empty string if the label is not a commit hash."""
     commit = result.subject.get("commit", "").strip().lower()
     return commit if len(commit) >= MIN_HASH_LENGTH and _HASH.fullmatch(commit) else ""

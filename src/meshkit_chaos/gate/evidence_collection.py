@@ -117,6 +117,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """Shards of scenario files outside git, such as those of a submodule, that have no result although another shard has."""
     foreign_environments: frozenset[str] = frozenset()
     """Values of ``--env`` in ``trail`` that a checkout of the build cannot use."""
+    later_runs: dict[str, tuple[PastScenario, ...]] = {}
+    """The results of the build's ancestors from after its failure. They only show when the failure began."""
     environment_paths: dict[str, str] = {}
     """The build's path of each ``--env`` file that an earlier run named by its path in another directory or checkout."""
     unpinned: dict[str, PastScenario] = {}
@@ -147,7 +149,6 @@ def gather_evidence(
     recent = reader.invocations(since=_lookback_start(policy, now))
     by_name = _load_commit_results(reader, subject)
     by_commit = tuple(one for one in by_name if subject.tested_by(one, "commit"))
-    unknown = _find_unknown_scenarios(recent, subject, {one.scenario for one in (*known, *by_commit)})
     all_pruned = reader.pruned_failures()
     pruned = tuple(one for one in all_pruned if subject.tested_by(one, policy.match))
     labelled = (*known, *by_commit, *pruned, *_load_protected_labels(reader, policy, known))
@@ -161,7 +162,7 @@ def gather_evidence(
     failures = [one for one in (*by_commit, *pruned, *by_digest) if one.verdict == "fail"]
     labels += failures  # removing a tag cancels no failure
     labels += relabel(failures, results=by_commit)
-    unknown = tuple(name for name in unknown if name not in defined)
+    unknown = _find_unknown_scenarios(recent, subject, {*defined, *(one.scenario for one in (*known, *by_commit))})
     selected = ((one, select_scenarios(one, labels, unknown=unknown)) for one in policy.requirements)
     selected = ((one, _add_trunk_selection(one, ids, files, renamed)) for one, ids in selected)
     selections = tuple(SelectedScenarios(requirement=one, scenarios=ids) for one, ids in selected)
@@ -186,6 +187,7 @@ def gather_evidence(
         set_aside=_group_by_scenario(one for one in found if not one.counts),
         vanished=_find_vanished_results(reader, subject, recent, found=found),
         trail=_load_preceding_results(reader, explained, tested, selections, names),
+        later_runs=_load_later_runs(reader, subject, tested, now=now),
         baseline=_load_baseline(reader, policy, subject, selections=selections, renamed=renamed, now=now),
         exercised=_last_exercised_times(reader, policy, known, now=now),
         nightly_expected=at,
@@ -276,6 +278,17 @@ def tested_branches(evidence: Evidence, policy: Policy, subject: Subject) -> tup
 def _with_other_ids(scenarios: Iterable[str], names: Mapping[str, tuple[str, ...]]) -> tuple[str, ...]:
     """Return the scenario ids together with every other id that those scenarios have had."""
     return tuple(dict.fromkeys(other for name in scenarios for other in (name, *names.get(name, ()))))
+
+
+def _load_later_runs(
+    reader: HistoryReader, subject: Subject, tested: dict[str, tuple[PastScenario, ...]], *, now: int
+) -> dict[str, tuple[PastScenario, ...]]:
+    """Load the results of a build's ancestors that are newer than the build's own, for each scenario that it failed."""
+    failed = {name: own[0].at for name, own in tested.items() if any(one.verdict == "fail" for one in own)}
+    if not (failed and subject.ancestors):
+        return {}
+    query = ResultQuery(scenarios=tuple(failed), since=min(failed.values()), before=now + 1, newest=TRAIL_LENGTH)
+    return _group_by_scenario(one for one in reader.results(query) if one.at > failed[one.scenario] and subject.distance(one))
 
 
 def _load_preceding_results(

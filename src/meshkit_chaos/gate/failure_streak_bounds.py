@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from operator import itemgetter
 
 from meshkit_chaos.gate.decision_data_model import ItemCode, Sighting
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario, passed_without_override
@@ -22,13 +23,13 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
         return None, None
     branch = case.newest.subject.get("branch") if case.newest is not None else case.branch
     failed = next((one for one in (*case.own, *case.trail) if one.verdict == "fail"), None)
-    series = cluster_series(failed, case.trail) if failed is not None and code == "failed" else case.trail
+    series = cluster_series(failed, (*case.later_runs, *case.trail)) if failed is not None and code == "failed" else case.trail
     if failed is not None and code == "failed" and not cluster_of(failed):
         others = {*map(case.environment_of, case.own), *(one.path for one in case.listed)} - {case.environment_of(failed)}
         series = tuple(one for one in series if case.environment_of(one) not in others)
     if code == "failed":
         series = tuple(one for one in series if one.verdict != "pass" or not one.context.is_experiment)
-    trail = _order_by_first_test([one for one in series if one in case.own or _tested_ancestor(case, one)])
+    trail = _order_by_commit(case, [one for one in series if one in case.own or _tested_ancestor(case, one)])
     own = _scan_streak(case, code, [one for one in trail if one.subject.get("branch") == branch])
     return own if branch and own[1] is not None else _scan_streak(case, code, trail)
 
@@ -40,8 +41,14 @@ def _tested_ancestor(case: RequiredScenario, result: PastScenario) -> bool:
     return not (result.context.edited_files or result.context.is_experiment) and case.subject.may_descend_from(result)
 
 
-def _order_by_first_test(results: Sequence[PastScenario]) -> list[PastScenario]:
-    """Move each rerun of a commit beside that commit's first result, where it cannot interrupt a later streak. Newest first."""
+def _order_by_commit(case: RequiredScenario, results: Sequence[PastScenario]) -> list[PastScenario]:
+    """Sort results by their commits, newest first, so that a late run of an old commit cannot interrupt a streak.
+
+    Unless git has placed all commits, they are taken to be in the order of their first results.
+    """
+    distances = [0 if one in case.own else case.subject.distance(one) for one in results]
+    if None not in distances:
+        return [one for _, one in sorted(zip(distances, results, strict=True), key=itemgetter(0))]
     first_test = {one.subject.get("commit") or one.invocation: one.at for one in results}
     return sorted(results, key=lambda one: first_test[one.subject.get("commit") or one.invocation], reverse=True)
 

@@ -86,6 +86,8 @@ class RequiredScenario:
     """See ``Evidence``."""
     merged_ids: tuple[str, ...] = ()
     """The scenario's other ids under which some of ``own`` were recorded."""
+    later_runs: tuple[PastScenario, ...] = ()
+    """See ``Evidence``."""
     former_trail: tuple[PastScenario, ...] = ()
     """The newest results under the scenario's other ids. They show how it is tested in each cluster."""
     misplaced: str = ""
@@ -250,6 +252,7 @@ def build_required_scenario(
         vanished=tuple(one for one in evidence.vanished.get(scenario, ()) if one.invocation not in ignored),
         other_class=tuple(one for one in tested if one not in own),
         trail=_filter_trail(requirement, evidence.trail.get(scenario, ())),
+        later_runs=tuple(one for one in evidence.later_runs.get(scenario, ()) if in_required_class(requirement, one)),
         former_trail=_filter_trail(
             requirement, tuple(one for name in evidence.names.get(scenario, ()) for one in evidence.trail.get(name, ()))
         ),
