@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.gate.candidate_build_matching import is_same_commit
 from meshkit_chaos.gate.policy_and_override_reading import build_scenario_sources, read_policy
 from meshkit_chaos.gate.release_check_workflow import Gate
+from meshkit_chaos.git import git_output
 
 if TYPE_CHECKING:
     from meshkit_chaos.dashboard.data_sources import DataSources
@@ -59,6 +61,7 @@ def build_sources(
         ),
         settings=DashboardSettings(project=project, policy=rules, compare=compare, served=served, files=files),
         clock=clock,
+        is_ancestor=lru_cache(maxsize=8192)(_is_ancestor),
         gate=BackgroundGate(history.database.state, clock) if served else GateDecider(),
         evidence=serialize_evidence_access(lambda invocation: open_stored_results(history.database, history.store, invocation)),
         logs=lambda invocation: read_logs(history.database, history.store, invocation),
@@ -72,3 +75,8 @@ def build_sources(
             decisions=StoredDecisions(history.store).newest,
         ),
     )
+
+
+def _is_ancestor(commit: str, other: str) -> bool:
+    """Return whether git shows that the first commit hash is a proper ancestor of the second."""
+    return not is_same_commit(commit, other) and git_output(Path(), "merge-base", commit, other).startswith(commit)

@@ -24,6 +24,7 @@ from meshkit_chaos.dashboard.shared.dirty_environment_warnings import (
 )
 from meshkit_chaos.dashboard.shared.night_columns import NightColumn, build_night_columns
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
+from meshkit_chaos.dashboard.shared.side_runs import AncestryCheck, unknown_ancestry, with_late_runs_last
 from meshkit_chaos.dashboard.shared.template_renderer import render_template
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog, verify_log
@@ -40,7 +41,12 @@ from meshkit_chaos.history.scenario_renames import without_renames
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.trends.display_formats import format_minute
-from meshkit_chaos.trends.release_grouping import find_leading_invocation, find_release_key, make_branch_ranker
+from meshkit_chaos.trends.release_grouping import (
+    find_leading_invocation,
+    find_release_key,
+    make_branch_ranker,
+    select_recent_invocations,
+)
 
 _CLUSTER_EXPIRY: Final = Duration.parse("14d")
 """The time without any runs after which a cluster no longer causes warnings."""
@@ -120,7 +126,7 @@ class DataSources:
     """The data sources from which dashboard pages are built, with the queries that several pages share.
 
     ``in_progress`` returns the runs in progress, or is None if they are not followed. ``deliveries`` returns the newest
-    deliveries, up to a count. ``gate`` provides the gate's decision.
+    deliveries, up to a count. ``gate`` provides the gate's decision, and ``is_ancestor`` the order of commits.
     """
 
     reader: OverviewReader
@@ -132,6 +138,7 @@ class DataSources:
     in_progress: Callable[[], tuple[RunInProgress, ...]] | None = None
     deliveries: Callable[[int], tuple[Delivery, ...]] = no_deliveries
     gate: GateDecider = field(default_factory=GateDecider)
+    is_ancestor: AncestryCheck = unknown_ancestry
 
     def page(self, template: str, *, page_path: str, title: str, **values: object) -> str:
         """Render a template as an HTML page, adding the project name, the current time and the navigation."""
@@ -237,7 +244,9 @@ class DataSources:
         newest = recorded.newest(SEARCHED_INVOCATIONS)
         if policy is None or not newest:
             return None
-        leading = find_leading_invocation(newest, make_branch_ranker(policy))
+        rank = make_branch_ranker(policy)
+        recent = select_recent_invocations(newest, newest=RECENT_INVOCATIONS, rank=rank)
+        leading = find_leading_invocation(with_late_runs_last(recent, self.is_ancestor), rank)
         found = recorded.invocation(leading.invocation)
         runs = [run for one in (found[1] if found else ()) for run in one.runs]
         members = {member: digest for run in runs for member, digest in run.binaries.items()}

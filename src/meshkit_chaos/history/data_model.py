@@ -298,7 +298,7 @@ class ResultCell(Struct, frozen=True, kw_only=True, gc=False):
     counts: bool
     simulated: bool = False
     watched: bool = False
-    is_experimental_pass: bool = False
+    is_experiment: bool = False
     runs: int = 0
     window: int = 0
     slowest: str = ""

@@ -22,7 +22,7 @@ def summarise_as_cell(result: PastScenario) -> ResultCell:
         counts=result.counts,
         simulated=result.simulated,
         watched=result.watched,
-        is_experimental_pass=result.is_experimental_pass,
+        is_experiment=result.context.is_experiment,
         runs=len(result.runs),
         window=max(distinct_windows([result]), default=0),
         slowest=slowest.name if slowest else "",

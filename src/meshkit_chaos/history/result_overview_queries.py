@@ -155,7 +155,7 @@ def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterat
             counts=not invalidated,
             simulated=result in simulated,
             watched=result in watched,
-            is_experimental_pass=verdict == "pass" and (invocation, scenario) in experiments,
+            is_experiment=(invocation, scenario) in experiments,
             runs=counted[result],
             window=windows.get(result, 0),
             slowest=time.name if time else "",

@@ -129,7 +129,7 @@ class StatusEvaluator:
     A release is identified by its zero-based column in the readiness table. ``cells`` holds the results by scenario, newest
     first. ``compare`` is a URL template with ``{last}`` and ``{first}``, or empty for no link. Passes become stale in every
     column if ``key`` is ``branch``, and otherwise only in the first. If nothing changed, at most the share ``FALSE_ALARM_RATE``
-    of pages calls a release slower.
+    of pages calls a release slower. ``side_runs`` explains, by invocation and scenario, why some results do not count.
     """
 
     def __init__(
@@ -143,8 +143,9 @@ class StatusEvaluator:
         page_path: str,
         compare: str = "",
         waivers: Waivers = NO_WAIVERS,
+        side_runs: Mapping[tuple[str, str], str],
     ) -> None:
-        self._held, self._cells = releases, cells
+        self._held, self._cells, self._side_runs = releases, cells, side_runs
         self._release_groups = [_make_group(release.invocations) for release in releases]
         self._names = [group.names for group in self._release_groups]
         self._invocations = {one.invocation: one for release in releases for one in release.invocations}
@@ -161,11 +162,12 @@ class StatusEvaluator:
         waiver = self._find_waiver(column, latest.scenario, results, reason)
         series = self._relevant_results(results, reason.result)
         bad, good, nights = self._find_streak(series, reason)
+        newest = next((one.invocation for one in results if one.invocation in self._names[column]), "")
         return ScenarioStatus(
             scenario=latest.scenario,
             title=latest.title or latest.scenario,
             status="waived" if waiver is not None else reason.status,
-            sentence=reason.sentence,
+            sentence="; ".join(filter(None, (reason.sentence, self._side_runs.get((newest, latest.scenario))))),
             href=page_url_paths.relative(page_url_paths.scenario_page(latest.scenario), page_path=self._page_path),
             owner=latest.owner,
             severity=latest.severity,

@@ -7,7 +7,7 @@ includes modules that the policy names but no scenario tests.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Final
 from urllib.parse import quote
 
@@ -24,6 +24,13 @@ from meshkit_chaos.dashboard.release_readiness.per_scenario_status import (
     StatusEvaluator,
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard.shared.side_runs import (
+    EXPERIMENT,
+    OLDER_COMMIT,
+    AncestryCheck,
+    split_off_late_runs,
+    unknown_ancestry,
+)
 from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
@@ -163,6 +170,7 @@ def build_readiness(
     required: Iterable[str] = (),
     rank: BranchRanker = rank_all_equal,
     retired: RetiredCheck = never_retired,
+    is_ancestor: AncestryCheck = unknown_ancestry,
 ) -> Readiness:
     """Build the table with the status of each module in each release.
 
@@ -172,9 +180,18 @@ def build_readiness(
     A scenario that has only run in pull requests is not missing on a protected branch (see ``rank``). A scenario that a
     protected branch has removed (see ``retired``) does not block that branch.
     """
+    cells, side_runs = _discount_side_runs(releases, list(cells), is_ancestor)
     by_scenario, by_invocation = _group_cells(cells)
     evaluator = StatusEvaluator(
-        releases, by_scenario, key=key, now=now, max_age=max_age, page_path=page_path, compare=compare, waivers=waivers
+        releases,
+        by_scenario,
+        key=key,
+        now=now,
+        max_age=max_age,
+        page_path=page_path,
+        compare=compare,
+        waivers=waivers,
+        side_runs=side_runs,
     )
     needed = tuple(required) if releases else ()
     spellings = first_spellings((*needed, *(module for one in known for module in one.modules or (NO_MODULE,))))
@@ -200,13 +217,27 @@ def build_readiness(
         for module, scenarios in sorted(modules.items())
     ]
     rows.sort(key=lambda row: WORST_FIRST.index(row.cells[0].status) if row.cells else 0)
+    nights = [summarize_recent_nights(_branch_invocations(releases, release), by_invocation, waivers) for release in releases]
+    return _summarize_table(
+        key, releases, columns, rows, nights=nights, required_names={spellings[name_key(one)] for one in needed}
+    )
+
+
+def _summarize_table(
+    key: str,
+    releases: Sequence[Release],
+    columns: Sequence[dict[str, ScenarioStatus]],
+    rows: Sequence[ReadinessRow],
+    *,
+    nights: Sequence[RecentNights],
+    required_names: Container[str],
+) -> Readiness:
+    """Complete the table with what blocks the first release, and a summary of each release."""
     newest = sorted(columns[0].values(), key=_worst_first_key) if columns else []
     blocking = tuple(one for one in newest if one.status not in NON_BLOCKING)
     waived = tuple(one for one in newest if one.status == "waived")
-    required_names = {spellings[name_key(module)] for module in needed}
     untested = tuple(row.module for row in rows if row.module in required_names and not row.cells[0].scenarios)
     watched = _modules_without_faults(rows)
-    nights = [summarize_recent_nights(_branch_invocations(releases, release), by_invocation, waivers) for release in releases]
     summaries = tuple(_summarize_release(*one) for one in zip(releases, columns, nights, strict=True))
     return Readiness(
         key=key,
@@ -221,12 +252,25 @@ def build_readiness(
     )
 
 
+def _discount_side_runs(
+    releases: Sequence[Release], cells: Sequence[ResultCell], is_ancestor: AncestryCheck
+) -> tuple[list[ResultCell], dict[tuple[str, str], str]]:
+    """Mark the results that show nothing about their release as not counting, and return why by invocation and scenario."""
+    found = {(one.invocation, one.scenario): EXPERIMENT for one in cells if one.is_experiment}
+    by_scenario, _ = _group_cells(one for one in cells if one.counts and not one.is_experiment)
+    for release in releases:
+        invocations = {one.invocation: one for one in release.invocations}
+        for scenario, results in by_scenario.items():
+            ran = [invocations[one.invocation] for one in results if one.invocation in invocations]
+            found |= {(one.invocation, scenario): OLDER_COMMIT for one in split_off_late_runs(ran, is_ancestor)[1]}
+    return [structs.replace(one, counts=False) if (one.invocation, one.scenario) in found else one for one in cells], found
+
+
 def _group_cells(cells: Iterable[ResultCell]) -> tuple[dict[str, list[ResultCell]], dict[str, list[ResultCell]]]:
-    """Group the results by scenario and by invocation, newest first. A pass of a developer's other files does not count."""
+    """Group the results by scenario and by invocation, newest first."""
     by_scenario: dict[str, list[ResultCell]] = {}
     by_invocation: dict[str, list[ResultCell]] = {}
-    marked = (structs.replace(one, counts=False) if one.is_experimental_pass else one for one in cells)
-    for cell in sorted(marked, key=lambda one: (one.at, one.invocation), reverse=True):
+    for cell in sorted(cells, key=lambda one: (one.at, one.invocation), reverse=True):
         by_scenario.setdefault(cell.scenario, []).append(cell)
         by_invocation.setdefault(cell.invocation, []).append(cell)
     return by_scenario, by_invocation

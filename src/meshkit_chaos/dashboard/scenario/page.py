@@ -56,6 +56,7 @@ def load_scenario_context(sources: DataSources) -> ScenarioContext:
         entries=sources.log_entries(),
         policy=sources.settings.policy,
         compare=sources.settings.compare,
+        is_ancestor=sources.is_ancestor,
     )
 
 

@@ -116,7 +116,7 @@ def _build_row(result: PastScenario, last_pass: str, *, page_path: str, branch: 
     return ResultRow(
         when=format_minute(result.at),
         verdict=result.verdict,
-        sentence=result.sentence,
+        sentence=result.sentence + (f" (with {label})" if (label := result.context.describe_experiment()) else ""),
         build=format_build_name(result.subject),
         time=_format_measured_time(summarise_as_cell(result)),
         href=link_to_result(result, page_path=page_path),

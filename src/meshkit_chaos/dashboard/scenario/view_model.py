@@ -26,6 +26,13 @@ from meshkit_chaos.dashboard.scenario.trend_chart import (
     timed_objective_names,
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard.shared.side_runs import (
+    EXPERIMENT,
+    OLDER_COMMIT,
+    AncestryCheck,
+    unknown_ancestry,
+    without_side_runs,
+)
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.gate.override_data_model import Override
@@ -75,6 +82,7 @@ class ScenarioContext(Struct, frozen=True, kw_only=True):
     entries: tuple[LogEntry, ...] = ()
     policy: Policy | None = None
     compare: str = ""
+    is_ancestor: AncestryCheck = unknown_ancestry
 
 
 class ChangeRow(Struct, frozen=True, kw_only=True):
@@ -183,7 +191,7 @@ def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, cont
     is_trunk = rank(branch_of(primary.results[0].subject)) == TRUNK
     relevant = primary.results if is_trunk else results
     newest = relevant[0]
-    deciding = deciding_result(relevant)
+    deciding = deciding_result(without_side_runs(relevant, context.is_ancestor) or relevant)
     rest = sorted(secondary, key=lambda one: (_is_passing(one), -one.results[0].at))
     others = tuple(_summarize_branch(one, page_path=page_path) for one in rest)
     branch = primary.words if rest else ""
@@ -210,7 +218,7 @@ def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, cont
         if deciding
         else "no valid result: all results shown were marked invalid",
         simulated=(deciding or newest).simulated,
-        aside="a newer result was marked invalid" if deciding is not None and not newest.counts else "",
+        aside=_describe_uncounted(newest, deciding, context),
         branch=branch,
         newest_branch=format_branch_name((deciding or newest).subject) if rest else "",
         others=others[:MAX_BRANCHES_SHOWN],
@@ -220,7 +228,7 @@ def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, cont
         repeats=describe_repeats(primary.results),
         moments=describe_offsets(primary.results),
         changes=tuple(_build_change_row(one) for one in _order_changes(detected.shifts, deciding)),
-        turn=_describe_good_and_bad_builds(results, deciding),
+        turn=_describe_good_and_bad_builds(without_side_runs(results, context.is_ancestor), deciding),
         quiet="" if detected.shifts else detected.quiet,
         unseen="" if detected.shifts else detected.unseen,
         drawings=_build_objective_sections(
@@ -286,11 +294,22 @@ def _order_changes(changes: Sequence[LastingChange], newest: PastScenario | None
     return sorted(changes, key=lambda one: one is not first)
 
 
+def _describe_uncounted(newest: PastScenario, deciding: PastScenario | None, context: ScenarioContext) -> str:
+    """Explain why the newest result does not determine the scenario's status, or return ""."""
+    if deciding is None or deciding == newest:
+        return ""
+    if not newest.counts:
+        return "a newer result was marked invalid"
+    if newest.context.is_experiment:
+        return EXPERIMENT
+    return "" if newest in without_side_runs([newest, deciding], context.is_ancestor) else OLDER_COMMIT
+
+
 def _describe_good_and_bad_builds(results: Sequence[PastScenario], newest: PastScenario | None) -> str:
     """Name the last good and the first bad build on the newest result's branch. Empty unless that result failed."""
-    if newest is None or newest.verdict != "fail":
+    if newest is None or newest.verdict != "fail" or newest not in results:
         return ""
-    on_branch = [one for one in results if one.counts and branch_of(one.subject) == branch_of(newest.subject)]
+    on_branch = [one for one in results if branch_of(one.subject) == branch_of(newest.subject)]
     bad, good = find_suspect_range(newest, cluster_series(newest, on_branch))
     return f"last good {_format_build_and_day(good) if good is not None else 'unknown'}, first bad {_format_build_and_day(bad)}"
 

@@ -1,0 +1,53 @@
+"""Finds the runs that show nothing about a branch's current state: experiments, and late runs of older commits."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from typing import Final, TypeVar
+
+from meshkit_chaos.gate.candidate_build_matching import commit_hash_of
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.trends.results_by_branch import branch_of
+
+AncestryCheck = Callable[[str, str], bool]
+"""A function that returns whether the first commit hash is known to be a proper ancestor of the second."""
+EXPERIMENT: Final = "a newer run with uncommitted changes or another commit's files does not count"
+OLDER_COMMIT: Final = "a newer run of an older commit does not count"
+_Entry = TypeVar("_Entry", PastInvocation, PastScenario)
+
+
+def unknown_ancestry(commit: str, other: str) -> bool:
+    """Return False for any two commits. This is the default without a git repository."""
+    del commit, other
+    return False
+
+
+def split_off_late_runs(entries: Sequence[_Entry], is_ancestor: AncestryCheck) -> tuple[list[_Entry], list[_Entry]]:
+    """Split entries into the usual ones, and those that ran after a later commit of the same branch and cluster.
+
+    All three lists are sorted newest first.
+    """
+    tips: dict[Hashable, str] = {}
+    usual: list[_Entry] = []
+    late: list[_Entry] = []
+    for entry in reversed(entries):
+        line, commit = (branch_of(entry.subject), cluster_of(entry)), commit_hash_of(entry)
+        if commit and line in tips and is_ancestor(commit, tips[line]):
+            late.append(entry)
+            continue
+        usual.append(entry)
+        if commit:
+            tips[line] = commit
+    return usual[::-1], late[::-1]
+
+
+def with_late_runs_last(invocations: Sequence[PastInvocation], is_ancestor: AncestryCheck) -> list[PastInvocation]:
+    """Move the late runs of older commits to the end, so that a branch's first invocation is that of its newest commit."""
+    usual, late = split_off_late_runs(invocations, is_ancestor)
+    return [*usual, *late]
+
+
+def without_side_runs(results: Sequence[PastScenario], is_ancestor: AncestryCheck) -> list[PastScenario]:
+    """Return a scenario's valid results, newest first, without experiments and late runs of older commits."""
+    return split_off_late_runs([one for one in results if one.counts and not one.context.is_experiment], is_ancestor)[0]

@@ -1,0 +1,60 @@
+"""Tests that the gate and the dashboard follow the order of the commits, in whatever order a developer has run them."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+from gate_repository import git
+from in_process_cli import command
+from life_model import FAST, MESH, SLOW
+from real_repository import commit_and_push, gate_decision, imported_run, start_repository
+
+SPEEDS = {".": FAST, "x": SLOW}
+
+
+def record(folder, monkeypatch, history, order):
+    """Commit a passing (.) or failing (x) system for each sign, run the commits in this order, and return their hashes."""
+    start_repository(folder, monkeypatch)
+    commits = []
+    for number, sign in enumerate(history):
+        Path("mesh.yaml").write_text(MESH % SPEEDS[sign] + f"# {number}\n")
+        commits.append(commit_and_push())
+    for number in order:
+        git("switch", "--detach", commits[number])
+        imported_run()
+    git("switch", "main")
+    return commits
+
+
+def export_pages():
+    """Return the text of the readiness page and of the scenario's page."""
+    assert command("dashboard", "export", "results/site", "--policy=chaos-gate.yaml").code == 0
+    pages = (Path("results/site", name).read_text() for name in ("index.html", "scenario/a.html"))
+    return [" ".join(re.sub(r"<[^>]*>", " ", page).split()) for page in pages]
+
+
+@pytest.mark.parametrize(
+    ("history", "order", "good", "bad"),
+    [("x.x", (1, 0, 2), 1, 2), ("x..x", (0, 3, 1, 2), 2, 3), ("..x", (0, 2, 1), 1, 2), (".xx", (2, 1, 0), 0, 1)],
+)
+def test_the_gate_names_the_first_bad_and_last_good_commit(tmp_path, monkeypatch, history, order, good, bad):
+    """The dashboard agrees that the branch fails."""
+    commits = record(tmp_path, monkeypatch, history, order)
+    (item,) = gate_decision()["items"]
+    assert [item[key]["subject"]["commit"] for key in ("last_good", "first_bad")] == [commits[good], commits[bad]]
+    readiness, _ = export_pages()
+    assert ("main is not ready" in readiness, "BLOCKED" in readiness) == (True, True)
+
+
+@pytest.mark.parametrize("late_run", ["an older commit", "uncommitted changes"])
+def test_a_side_run_that_fails_is_no_regression(tmp_path, monkeypatch, late_run):
+    """Both pages mention the run."""
+    record(tmp_path, monkeypatch, "x.", (1, 0) if late_run == "an older commit" else (1,))
+    if late_run == "uncommitted changes":
+        Path("mesh.yaml").write_text(MESH % SLOW)
+        imported_run()
+    readiness, scenario = export_pages()
+    assert ("main is not ready" in readiness, "first bad" in scenario) == (False, False)
+    assert all(re.search(f"a newer run (of|with) {late_run}", page) for page in (readiness, scenario))
