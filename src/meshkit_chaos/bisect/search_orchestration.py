@@ -17,6 +17,7 @@ from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunne
 from meshkit_chaos.bisect.untested_changes import describe_untested_changes
 from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
+from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import MAX_COMMITS
 from meshkit_chaos.errors import UsageError
@@ -97,6 +98,8 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
         raise UsageError(
             "the history has no earlier commit on which the scenario always passed", hint="specify one with --good"
         )
+    if failure is not None and not (search.good and search.bad):
+        logger.info(_describe_failure(failure))
     repository = options.repository()
     good, bad = repository.commit(good_ref), repository.commit(search.bad or (failure.bad if failure else "HEAD"))
     history = repository.load_range(good, bad)
@@ -153,6 +156,14 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
         write_derived(options.out / RESULT, encode_pretty(result))
         write_derived(options.out / PAGE, render_bisect_page(result).encode())
     return result
+
+
+def _describe_failure(failure: RecordedFailure) -> str:
+    """Name the failure in the history that a search is based on, which may be another branch's."""
+    failed = failure.failed
+    branch = f" on {name}" if (name := failed.subject.get("branch")) else ""
+    since = "" if failure.current else ", and has passed since"
+    return f"from the history: {failed.scenario} failed{branch} at {format_utc_minute(failed.at)}{since}"
 
 
 def _select_scenario(runner: CommitRunner, name: str | None) -> Scenario:
