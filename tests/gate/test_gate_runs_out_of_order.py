@@ -37,15 +37,23 @@ def export_pages():
 
 @pytest.mark.parametrize(
     ("history", "order", "good", "bad"),
-    [("x.x", (1, 0, 2), 1, 2), ("x..x", (0, 3, 1, 2), 2, 3), ("..x", (0, 2, 1), 1, 2), (".xx", (2, 1, 0), 0, 1)],
+    [
+        ("x.x", (1, 0, 2), 1, 2),
+        ("x..x", (0, 3, 1, 2), 2, 3),
+        ("..x", (0, 2, 1), 1, 2),
+        (".xx", (2, 1, 0), 0, 1),
+        ("x.x", (0, 2, 1), 1, 2),
+    ],
 )
 def test_the_gate_names_the_first_bad_and_last_good_commit(tmp_path, monkeypatch, history, order, good, bad):
-    """The dashboard agrees that the branch fails."""
+    """The dashboard agrees."""
     commits = record(tmp_path, monkeypatch, history, order)
     (item,) = gate_decision()["items"]
     assert [item[key]["subject"]["commit"] for key in ("last_good", "first_bad")] == [commits[good], commits[bad]]
-    readiness, _ = export_pages()
-    assert ("main is not ready" in readiness, "BLOCKED" in readiness) == (True, True)
+    readiness, scenario = export_pages()
+    assert all(word in readiness for word in ("main is not ready", "BLOCKED", "Regressed: failed"))
+    assert re.search(f"{commits[good][:7]} .{{,20}} → {commits[bad][:7]}", readiness)
+    assert re.search(f"last good {commits[good][:7]} .{{,20}} first bad {commits[bad][:7]}", scenario)
 
 
 @pytest.mark.parametrize("late_run", ["an older commit", "uncommitted changes"])
@@ -57,4 +65,5 @@ def test_a_side_run_that_fails_is_no_regression(tmp_path, monkeypatch, late_run)
         imported_run()
     readiness, scenario = export_pages()
     assert ("main is not ready" in readiness, "first bad" in scenario) == (False, False)
+    assert ("fails 1 in 2" in scenario) == (late_run == "an older commit")
     assert all(re.search(f"a newer run (of|with) {late_run}", page) for page in (readiness, scenario))

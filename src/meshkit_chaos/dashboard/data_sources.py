@@ -24,7 +24,7 @@ from meshkit_chaos.dashboard.shared.dirty_environment_warnings import (
 )
 from meshkit_chaos.dashboard.shared.night_columns import NightColumn, build_night_columns
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
-from meshkit_chaos.dashboard.shared.side_runs import AncestryCheck, unknown_ancestry, with_late_runs_last
+from meshkit_chaos.dashboard.shared.side_runs import AncestryCheck, in_commit_order, unknown_ancestry
 from meshkit_chaos.dashboard.shared.template_renderer import render_template
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog, verify_log
@@ -246,7 +246,7 @@ class DataSources:
             return None
         rank = make_branch_ranker(policy)
         recent = select_recent_invocations(newest, newest=RECENT_INVOCATIONS, rank=rank)
-        leading = find_leading_invocation(with_late_runs_last(recent, self.is_ancestor), rank)
+        leading = find_leading_invocation(in_commit_order(recent, self.is_ancestor), rank)
         found = recorded.invocation(leading.invocation)
         runs = [run for one in (found[1] if found else ()) for run in one.runs]
         members = {member: digest for run in runs for member, digest in run.binaries.items()}

@@ -299,6 +299,8 @@ class ResultCell(Struct, frozen=True, kw_only=True, gc=False):
     simulated: bool = False
     watched: bool = False
     is_experiment: bool = False
+    is_loss: bool = False
+    """Whether the time is a period of lost writes."""
     runs: int = 0
     window: int = 0
     slowest: str = ""

@@ -124,7 +124,9 @@ def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterat
     experiments = _find_experiments(connection, invocation_ids)
     slowest: dict[int, Any] = {}
     timed = (
-        sa.select(runs.c.result, objectives.c.name, objectives.c.lo, objectives.c.hi, objectives.c.limit)
+        sa.select(
+            runs.c.result, objectives.c.name, objectives.c.lo, objectives.c.hi, objectives.c.limit, objectives.c.resolution
+        )
         .join(runs, runs.c.run == objectives.c.run)
         .join(results, results.c.result == runs.c.result)
         .where(
@@ -158,6 +160,7 @@ def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterat
             is_experiment=(invocation, scenario) in experiments,
             runs=counted[result],
             window=windows.get(result, 0),
+            is_loss=time is not None and time.resolution == 0,
             slowest=time.name if time else "",
             lo=time.lo if time else None,
             hi=time.hi if time else None,

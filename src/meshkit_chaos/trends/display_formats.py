@@ -62,7 +62,10 @@ def format_time_suffix(cell: ResultCell) -> str:
     if cell.lo is None:
         return ""
     took = format_measured_time(cell.lo, cell.hi)
-    return f"; {cell.slowest} took {took}" + (f", limit {format_duration(cell.limit)}" if cell.limit is not None else "")
+    if cell.is_loss and not cell.lo:
+        return ""  # no write was lost, or only one
+    measured = f"lost the writes of {took}" if cell.is_loss else f"took {took}"
+    return f"; {cell.slowest} {measured}" + (f", limit {format_duration(cell.limit)}" if cell.limit is not None else "")
 
 
 def format_build_name(subject: Mapping[str, str]) -> str:

@@ -35,8 +35,8 @@ class ReleaseResults(Struct, frozen=True, kw_only=True):
 
     @property
     def decided(self) -> tuple[ResultCell, ...]:
-        """The valid results that passed or failed."""
-        return tuple(one for one in self.cells if one.counts and one.verdict in ("pass", "fail"))
+        """The valid results that passed or failed, except a developer's experiments."""
+        return tuple(one for one in self.cells if one.counts and not one.is_experiment and one.verdict in ("pass", "fail"))
 
     def by_scenario(self) -> dict[str, tuple[ResultCell, ...]]:
         """Group the valid results that passed or failed by scenario."""

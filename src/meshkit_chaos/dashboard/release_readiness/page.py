@@ -22,7 +22,7 @@ from meshkit_chaos.dashboard.release_readiness.readiness_table import (
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.dirty_environment_warnings import build_environment_warnings
-from meshkit_chaos.dashboard.shared.side_runs import with_late_runs_last, without_side_runs
+from meshkit_chaos.dashboard.shared.side_runs import committed_results, in_commit_order
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.scenario_filter_by_branch import BranchScenarioLookup
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
@@ -107,7 +107,7 @@ def _explain_blocking_failures(sources: DataSources, blocking: Sequence[Scenario
         by_scenario.setdefault(one.scenario, []).append(one)
     found = {
         name: explain_failure(
-            without_side_runs(results, sources.is_ancestor), branch=failing[name], compare=sources.settings.compare
+            committed_results(results, sources.is_ancestor), branch=failing[name], compare=sources.settings.compare
         )
         for name, results in by_scenario.items()
     }
@@ -130,7 +130,7 @@ def load_readiness(sources: DataSources, page_path: str = page_url_paths.READINE
     rank = make_branch_ranker(policy)
     newest = select_recent_invocations(sources.reader.newest(SEARCHED_INVOCATIONS), newest=RECENT_INVOCATIONS, rank=rank)
     key = by or sources.release_key(newest)
-    selected = group_releases(with_late_runs_last(newest, sources.is_ancestor), key=key, rank=rank)
+    selected = group_releases(in_commit_order(newest, sources.is_ancestor), key=key, rank=rank)
     definitions = BranchScenarioLookup(without_renames(sources.reader), sources.gate_files.forms())
     return build_readiness(
         key,

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from itertools import islice
+from operator import attrgetter
 from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
@@ -127,9 +128,10 @@ class StatusEvaluator:
     """An evaluator for the readiness status (such as pass, regressed or stale) of any scenario in any release.
 
     A release is identified by its zero-based column in the readiness table. ``cells`` holds the results by scenario, newest
-    first. ``compare`` is a URL template with ``{last}`` and ``{first}``, or empty for no link. Passes become stale in every
-    column if ``key`` is ``branch``, and otherwise only in the first. If nothing changed, at most the share ``FALSE_ALARM_RATE``
-    of pages calls a release slower. ``side_runs`` explains, by invocation and scenario, why some results do not count.
+    commit first. ``compare`` is a URL template with ``{last}`` and ``{first}``, or empty for no link. Passes become stale in
+    every column if ``key`` is ``branch``, and otherwise only in the first. If nothing changed, at most the share
+    ``FALSE_ALARM_RATE`` of pages calls a release slower. ``side_runs`` explains, by invocation and scenario, why some results
+    do not count.
     """
 
     def __init__(
@@ -162,12 +164,13 @@ class StatusEvaluator:
         waiver = self._find_waiver(column, latest.scenario, results, reason)
         series = self._relevant_results(results, reason.result)
         bad, good, nights = self._find_streak(series, reason)
-        newest = next((one.invocation for one in results if one.invocation in self._names[column]), "")
+        newest = max((one for one in results if one.invocation in self._names[column]), key=attrgetter("at"), default=None)
+        ignored = self._side_runs.get((newest.invocation, latest.scenario)) if newest and newest != reason.result else None
         return ScenarioStatus(
             scenario=latest.scenario,
             title=latest.title or latest.scenario,
             status="waived" if waiver is not None else reason.status,
-            sentence="; ".join(filter(None, (reason.sentence, self._side_runs.get((newest, latest.scenario))))),
+            sentence=f"{reason.sentence}; {ignored}" if ignored else reason.sentence,
             href=page_url_paths.relative(page_url_paths.scenario_page(latest.scenario), page_path=self._page_path),
             owner=latest.owner,
             severity=latest.severity,
@@ -257,7 +260,7 @@ class StatusEvaluator:
     def _has_earlier_pass(self, column: int, results: Sequence[ResultCell], failed: ResultCell) -> bool:
         """Return whether the scenario passed in an earlier release or, when grouped by branch, earlier on its branch."""
         names = self._names[column] if self._by_branch else frozenset().union(*self._names[column + 1 :])
-        earlier = (cell for cell in results if cell.counts and cell.at < failed.at and cell.invocation in names)
+        earlier = (cell for cell in results[results.index(failed) + 1 :] if cell.counts and cell.invocation in names)
         return any(cell.verdict == "pass" for cell in earlier)
 
     def _is_same_build(self, cell: ResultCell, newest: ResultCell) -> bool:
@@ -317,7 +320,7 @@ class StatusEvaluator:
         if result is None or result.verdict not in ("pass", "fail"):
             return ""
         branch = self._branch_of(result)
-        on_branch = (cell for cell in results if cell.counts and cell.at <= result.at and self._branch_of(cell) == branch)
+        on_branch = (cell for cell in results[results.index(result) :] if cell.counts and self._branch_of(cell) == branch)
         recent = list(islice(on_branch, RECENT_RESULTS))
         failed = sum(cell.verdict == "fail" for cell in recent)
         threshold = streak_length + 1 if result.verdict == "fail" else 1 if passes_may_be_luck(recent) else FLAKY_FAILURES

@@ -28,6 +28,7 @@ from meshkit_chaos.dashboard.shared.side_runs import (
     EXPERIMENT,
     OLDER_COMMIT,
     AncestryCheck,
+    in_commit_order,
     split_off_late_runs,
     unknown_ancestry,
 )
@@ -180,8 +181,7 @@ def build_readiness(
     A scenario that has only run in pull requests is not missing on a protected branch (see ``rank``). A scenario that a
     protected branch has removed (see ``retired``) does not block that branch.
     """
-    cells, side_runs = _discount_side_runs(releases, list(cells), is_ancestor)
-    by_scenario, by_invocation = _group_cells(cells)
+    by_scenario, by_invocation, side_runs = _group_cells(releases, cells, is_ancestor)
     evaluator = StatusEvaluator(
         releases,
         by_scenario,
@@ -252,28 +252,30 @@ def _summarize_table(
     )
 
 
-def _discount_side_runs(
-    releases: Sequence[Release], cells: Sequence[ResultCell], is_ancestor: AncestryCheck
-) -> tuple[list[ResultCell], dict[tuple[str, str], str]]:
-    """Mark the results that show nothing about their release as not counting, and return why by invocation and scenario."""
-    found = {(one.invocation, one.scenario): EXPERIMENT for one in cells if one.is_experiment}
-    by_scenario, _ = _group_cells(one for one in cells if one.counts and not one.is_experiment)
-    for release in releases:
-        invocations = {one.invocation: one for one in release.invocations}
-        for scenario, results in by_scenario.items():
-            ran = [invocations[one.invocation] for one in results if one.invocation in invocations]
-            found |= {(one.invocation, scenario): OLDER_COMMIT for one in split_off_late_runs(ran, is_ancestor)[1]}
-    return [structs.replace(one, counts=False) if (one.invocation, one.scenario) in found else one for one in cells], found
+def _group_cells(
+    releases: Sequence[Release], cells: Iterable[ResultCell], is_ancestor: AncestryCheck
+) -> tuple[dict[str, list[ResultCell]], dict[str, list[ResultCell]], dict[tuple[str, str], str]]:
+    """Group the results by scenario, newest commit first, and by invocation. Experiments do not count in either.
 
-
-def _group_cells(cells: Iterable[ResultCell]) -> tuple[dict[str, list[ResultCell]], dict[str, list[ResultCell]]]:
-    """Group the results by scenario and by invocation, newest first."""
+    The third value explains, by invocation and scenario, why a result does not show its branch's current state. Such results
+    are left out of the second.
+    """
+    invocations = {one.invocation: one for release in releases for one in release.invocations}
     by_scenario: dict[str, list[ResultCell]] = {}
-    by_invocation: dict[str, list[ResultCell]] = {}
     for cell in sorted(cells, key=lambda one: (one.at, one.invocation), reverse=True):
-        by_scenario.setdefault(cell.scenario, []).append(cell)
-        by_invocation.setdefault(cell.invocation, []).append(cell)
-    return by_scenario, by_invocation
+        by_scenario.setdefault(cell.scenario, []).append(structs.replace(cell, counts=False) if cell.is_experiment else cell)
+    by_invocation: dict[str, list[ResultCell]] = {}
+    side_runs: dict[tuple[str, str], str] = {}
+    for scenario, results in by_scenario.items():
+        counted = {one.invocation: one for one in results if one.counts and one.invocation in invocations}
+        ran = [invocations[name] for name in counted]
+        side_runs |= {(one.invocation, scenario): EXPERIMENT for one in results if one.is_experiment}
+        side_runs |= {(one.invocation, scenario): OLDER_COMMIT for one in split_off_late_runs(ran, is_ancestor)[1]}
+        ordered = (counted[one.invocation] for one in in_commit_order(ran, is_ancestor))
+        results[:] = [next(ordered) if one.invocation in counted else one for one in results]
+        for cell in (one for one in results if (one.invocation, scenario) not in side_runs):
+            by_invocation.setdefault(cell.invocation, []).append(cell)
+    return by_scenario, by_invocation, side_runs
 
 
 def _group_by_module(

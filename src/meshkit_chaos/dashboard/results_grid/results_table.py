@@ -264,6 +264,7 @@ def _build_cell(name: str, night: NightColumn, results: Sequence[ResultCell], *,
     count_note = f"; the worst of {len(results)} results" if len(results) > 1 else ""
     flaky = "; flaky: passed, but some runs failed" if worst.flaky else ""
     invalid_note = "" if worst.counts else "; ignored: a user marked one of its runs as invalid"
+    invalid_note += "; ran with other files than its commit's" if worst.is_experiment else ""
     simulated = "; simulated" if worst.simulated else ""
     return GridCell(
         shown=worst.verdict,

@@ -30,8 +30,8 @@ from meshkit_chaos.dashboard.shared.side_runs import (
     EXPERIMENT,
     OLDER_COMMIT,
     AncestryCheck,
+    committed_results,
     unknown_ancestry,
-    without_side_runs,
 )
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
@@ -184,18 +184,20 @@ class ScenarioPage(Struct, frozen=True, kw_only=True):
 def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, context: ScenarioContext) -> ScenarioPage:
     """Build the values for the page of one scenario.
 
-    ``results`` must not be empty. They are sorted newest first and include results that were marked invalid.
+    ``results`` must not be empty. They are sorted newest first and include results that were marked invalid. A developer's
+    experiments appear only in the table, unless there are no other results.
     """
     rank = make_branch_ranker(context.policy)
-    primary, *secondary = group_by_branch(results, rank)
-    is_trunk = rank(branch_of(primary.results[0].subject)) == TRUNK
-    relevant = primary.results if is_trunk else results
+    counted = [one for one in results if not one.context.is_experiment] or results
+    primary, *secondary = group_by_branch(counted, rank)
+    main = branch_of(primary.results[0].subject)
+    relevant = [one for one in results if rank(main) != TRUNK or branch_of(one.subject) == main]
     newest = relevant[0]
-    deciding = deciding_result(without_side_runs(relevant, context.is_ancestor) or relevant)
+    deciding = deciding_result(committed_results(relevant, context.is_ancestor) or relevant)
     rest = sorted(secondary, key=lambda one: (_is_passing(one), -one.results[0].at))
     others = tuple(_summarize_branch(one, page_path=page_path) for one in rest)
     branch = primary.words if rest else ""
-    detected = find_lasting_changes(runs_oldest_first(results), compare=context.compare)
+    detected = find_lasting_changes(runs_oldest_first(counted), compare=context.compare)
     former = {one.was for one in results if one.was}
     events = collect_scenario_events(
         newest.scenario,
@@ -228,11 +230,11 @@ def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, cont
         repeats=describe_repeats(primary.results),
         moments=describe_offsets(primary.results),
         changes=tuple(_build_change_row(one) for one in _order_changes(detected.shifts, deciding)),
-        turn=_describe_good_and_bad_builds(without_side_runs(results, context.is_ancestor), deciding),
+        turn=_describe_good_and_bad_builds(committed_results(results, context.is_ancestor), deciding),
         quiet="" if detected.shifts else detected.quiet,
         unseen="" if detected.shifts else detected.unseen,
         drawings=_build_objective_sections(
-            results, (primary, *rest), detected.shifts, events, page_path=page_path, context=context
+            counted, (primary, *rest), detected.shifts, events, page_path=page_path, context=context
         ),
         events=events,
         results=build_result_rows(results, page_path=page_path, branch=branch),
@@ -302,7 +304,7 @@ def _describe_uncounted(newest: PastScenario, deciding: PastScenario | None, con
         return "a newer result was marked invalid"
     if newest.context.is_experiment:
         return EXPERIMENT
-    return "" if newest in without_side_runs([newest, deciding], context.is_ancestor) else OLDER_COMMIT
+    return "" if committed_results([newest, deciding], context.is_ancestor)[0] == newest else OLDER_COMMIT
 
 
 def _describe_good_and_bad_builds(results: Sequence[PastScenario], newest: PastScenario | None) -> str:

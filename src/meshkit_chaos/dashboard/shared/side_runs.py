@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
 from meshkit_chaos.gate.candidate_build_matching import commit_hash_of
@@ -28,11 +28,11 @@ def split_off_late_runs(entries: Sequence[_Entry], is_ancestor: AncestryCheck) -
 
     All three lists are sorted newest first.
     """
-    tips: dict[Hashable, str] = {}
+    tips: dict[tuple[str, str], str] = {}
     usual: list[_Entry] = []
     late: list[_Entry] = []
     for entry in reversed(entries):
-        line, commit = (branch_of(entry.subject), cluster_of(entry)), commit_hash_of(entry)
+        line, commit = _line_of(entry), commit_hash_of(entry)
         if commit and line in tips and is_ancestor(commit, tips[line]):
             late.append(entry)
             continue
@@ -42,12 +42,26 @@ def split_off_late_runs(entries: Sequence[_Entry], is_ancestor: AncestryCheck) -
     return usual[::-1], late[::-1]
 
 
-def with_late_runs_last(invocations: Sequence[PastInvocation], is_ancestor: AncestryCheck) -> list[PastInvocation]:
-    """Move the late runs of older commits to the end, so that a branch's first invocation is that of its newest commit."""
-    usual, late = split_off_late_runs(invocations, is_ancestor)
-    return [*usual, *late]
+def in_commit_order(entries: Sequence[_Entry], is_ancestor: AncestryCheck) -> list[_Entry]:
+    """Move each late run of an older commit behind the runs of that commit's descendants. Both lists have the newest first."""
+    ordered, late = split_off_late_runs(entries, is_ancestor)
+    for entry in reversed(late):
+        place = 0
+        for number, other in enumerate(ordered):
+            if _line_of(other) != _line_of(entry) or not commit_hash_of(other):
+                continue
+            if is_ancestor(commit_hash_of(entry), commit_hash_of(other)):
+                place = number + 1
+            elif place:
+                break
+        ordered.insert(place, entry)
+    return ordered
 
 
-def without_side_runs(results: Sequence[PastScenario], is_ancestor: AncestryCheck) -> list[PastScenario]:
-    """Return a scenario's valid results, newest first, without experiments and late runs of older commits."""
-    return split_off_late_runs([one for one in results if one.counts and not one.context.is_experiment], is_ancestor)[0]
+def committed_results(results: Sequence[PastScenario], is_ancestor: AncestryCheck) -> list[PastScenario]:
+    """Return a scenario's valid results without experiments, newest commit first."""
+    return in_commit_order([one for one in results if one.counts and not one.context.is_experiment], is_ancestor)
+
+
+def _line_of(entry: PastInvocation | PastScenario) -> tuple[str, str]:
+    return branch_of(entry.subject), cluster_of(entry)
