@@ -165,6 +165,21 @@ def test_the_summary_of_a_pass_shows_an_allowed_loss(monkeypatch):
     assert re.search(r"1 of [\d,]+ acknowledged writes w", Path("out/summary.md").read_text())
 
 
+def test_the_dashboard_does_not_show_a_loss_as_a_slow_recovery(monkeypatch):
+    """The history stores the period of a loss like a recovery time."""
+    apply, writes = WorkloadStore.apply, count()
+
+    def drop_some(store, model, member, request, behaviour):
+        is_dropped = request.f == "add" and 50 <= next(writes) < 90
+        return Reply("ok") if is_dropped else apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", drop_some)
+    write_scenarios({"consistent": "data"}, workload=make_workload("set"))
+    assert command("run", "--out=out", "--subject=branch=main").code == 1
+    assert (command("history", "import", "out").code, command("dashboard", "export", "site").code) == (0, 0)
+    assert "consistent-data lost the writes of" in Path("site/index.html").read_text()
+
+
 def test_a_workload_runs_without_a_fault():
     """A scenario that only waits needs no steady state, and no indicator."""
     write_scenarios(workload=make_workload("set"), steps=[{"wait": "2s"}], objectives=[{"consistent": "data"}])

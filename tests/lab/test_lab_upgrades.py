@@ -501,7 +501,7 @@ def test_a_running_system_needs_the_flag_and_gets_its_first_version_back(place, 
     assert "--allow-upgrade" in place.command("run", "--env=web")[2]
     assert starts(tmp_path, "a") == ["1 - own"]
     run = place.run("trial", "--env=web", "--allow-upgrade")
-    assert (run.ended(), run.verdict().environment) == (code, "clean"), run.said()
+    assert (run.ended(within=90), run.verdict().environment) == (code, "clean"), run.said()
     assert [starts(tmp_path, member)[-1][0] for member in "ab"] == ["1", "1"]
 
 

@@ -25,7 +25,7 @@ def summarise_as_cell(result: PastScenario) -> ResultCell:
         is_experiment=result.context.is_experiment,
         runs=len(result.runs),
         window=max(distinct_windows([result]), default=0),
-        is_loss=slowest is not None and slowest.resolution == 0,
+        is_loss=slowest is not None and (slowest.resolution, slowest.lo) == (0, slowest.hi),
         slowest=slowest.name if slowest else "",
         lo=slowest.lo if slowest else None,
         hi=slowest.hi if slowest else None,

@@ -160,7 +160,7 @@ def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterat
             is_experiment=(invocation, scenario) in experiments,
             runs=counted[result],
             window=windows.get(result, 0),
-            is_loss=time is not None and time.resolution == 0,
+            is_loss=time is not None and (time.resolution, time.lo) == (0, time.hi),
             slowest=time.name if time else "",
             lo=time.lo if time else None,
             hi=time.hi if time else None,

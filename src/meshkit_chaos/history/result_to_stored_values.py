@@ -265,15 +265,19 @@ def past_objectives(verdict: Verdict) -> tuple[PastObjective, ...]:
 def _to_past_objective(finding: Finding, verdict: VerdictName, *, cause: str) -> PastObjective:
     """Convert the evaluation of one objective in a run into the value that the history stores, with this verdict.
 
-    ``cause`` describes a member that could not start. It explains an objective that fails only with the whole run.
+    ``cause`` describes a member that could not start. It comes first for a failed objective, which may have failed only
+    with the whole run.
     """
     measured, history = finding.measured, finding.history
     if history and history.lost_for is not None:  # stored like a recovery time, so trends, limits and overrides apply to it
         measured = Measurement(lo=history.lost_for, hi=history.lost_for, limit=history.may_lose, resolution=0, window=(0, 0))
+    sentence = finding.sentence
+    if cause and verdict == "fail":
+        sentence = f"{cause}; {sentence}" if finding.verdict == "fail" else cause
     return PastObjective(
         name=finding.id,
         verdict=verdict,
-        sentence=cause if cause and verdict == "fail" != finding.verdict else finding.sentence,
+        sentence=sentence,
         indicator=finding.indicator,
         informational=finding.informational,
         lo=measured.lo if measured else None,
