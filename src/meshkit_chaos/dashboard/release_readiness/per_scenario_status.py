@@ -327,8 +327,9 @@ class StatusEvaluator:
         return f"{failed} of its last {len(recent)} results failed" if failed >= threshold else ""
 
     def _timed_results(self, invocations: AbstractSet[str], results: Sequence[ResultCell]) -> list[ResultCell]:
-        """Return the valid results of the given invocations that have a measured time."""
-        return [cell for cell in results if cell.counts and cell.lo is not None and cell.invocation in invocations]
+        """Return the valid results of the given invocations that have a measured time, except losses where none is allowed."""
+        timed = (cell for cell in results if cell.lo is not None and not (cell.is_loss and cell.limit is None))
+        return [cell for cell in timed if cell.counts and cell.invocation in invocations]
 
     def _link_to_build(self, cell: ResultCell | None) -> BuildLink | None:
         """Return the build, day and link of a result, or None if there is no result."""
