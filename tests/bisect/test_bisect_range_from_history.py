@@ -106,10 +106,11 @@ def test_a_developers_experiments_bound_no_range(context, expected):
 
 
 PARENTS = {"b": "a", "c": "b", "d": "c", "p": "b", "q": "b"}
-"""The main line is a to d. The branches p and q start at b."""
+"""The main line is a to d, which is checked out. The branches p and q start at b."""
 
 
 def list_ancestors(commit):
+    commit = "d" if commit == "HEAD" else commit
     return [commit[0] * 40, *list_ancestors(PARENTS[commit[0]])] if commit[0] in PARENTS else ["a" * 40] * (commit[0] == "a")
 
 
@@ -125,6 +126,11 @@ def list_ancestors(commit):
         pytest.param(".xx", "cad", "", ("c", "d", True), id="an old failure was fixed"),
         pytest.param(".xx", "acd", "", ("a", "c", True), id="in order"),
         pytest.param(".x.", "acd", "", ("a", "c", False), id="fixed since"),
+        pytest.param(".xx.", "cdab", "", ("c", "d", True), id="an older bug and its fix were tried afterwards"),
+        pytest.param(".xx", "cda", "", ("c", "d", True), id="an older bug was tried afterwards"),
+        pytest.param(".x.", "bdp", "", ("b", "d", True), id="another branch passed afterwards"),
+        pytest.param(".x.", "bpq", "", ("b", "p", False), id="the failed commit was replaced"),
+        pytest.param(".x.", "adc", "", ("c", "d", True), id="a closer commit passed afterwards"),
         pytest.param(".x", "db", "", ("d", "b", True), id="only a later commit passed"),
         pytest.param(".x", "yz", "", ("y", "z", True), id="unknown to git"),
     ],

@@ -33,7 +33,7 @@ class RecordedFailure(Struct, frozen=True, kw_only=True):
 
     ``failed`` is the failed result. ``good`` and ``bad`` are commits, and are empty if the history has none. ``aims`` holds the
     seeds and injection times of failed runs, and ``window`` is the range of possible injection times in nanoseconds.
-    ``current`` is true if only older commits have passed since the failure, and ``first`` if the failure is the newest
+    ``current`` is true if no later pass has resolved the failure, and ``first`` if the failure is the newest
     result and directly followed a pass. ``besides`` lists what else changed.
     """
 
@@ -91,7 +91,8 @@ def _analyze_failure(results: Sequence[PastScenario], list_ancestors: AncestorLo
     if failed is None:
         return None
     on_branch = [one for one in results if branch_of(one.subject) == branch_of(failed.subject)]
-    places = _place_among_ancestors(results, failed, list_ancestors)
+    unresolved = _find_unresolved_failure(on_branch, list_ancestors)
+    failed = unresolved or failed
     good, bad = _find_range_in_ancestry(failed, on_branch, results, list_ancestors) or _find_good_and_bad(failed, on_branch)
     runs = [run for one in on_branch[: on_branch.index(bad) + 1] for run in one.runs if run.verdict == "fail"][::-1]
     missed = Counter(one.name for run in bad.runs for one in run.objectives if one.verdict == "fail" and not one.informational)
@@ -104,17 +105,47 @@ def _analyze_failure(results: Sequence[PastScenario], list_ancestors: AncestorLo
             :_MAX_INJECTION_POINTS
         ],
         window=max((run.spread or 0 for run in runs), default=0),
-        current=all(places.get(one.subject["commit"]) for one in on_branch[: on_branch.index(failed)]),
+        current=unresolved is not None,
         first=[one.verdict for one in on_branch[:2]] == ["fail", "pass"],
         besides=describe_other_changes(good, bad) if good else (),
     )
 
 
-def _place_among_ancestors(results: Sequence[PastScenario], of: PastScenario, list_ancestors: AncestorLookup) -> dict[str, int]:
-    """Return the place of each commit label that names the commit of ``of``, which is 0, or one of its ancestors."""
+def _find_unresolved_failure(results: Sequence[PastScenario], list_ancestors: AncestorLookup) -> PastScenario | None:
+    """Return the failure of the newest commit among those that no later pass has resolved, or None."""
+    found = None
+    for number, result in enumerate(results):
+        later_passes = (one for one in results[:number] if one.verdict == "pass")
+        if result.verdict != "fail" or any(_resolves(one, result, list_ancestors) for one in later_passes):
+            continue
+        if found is None or _is_older(found, result.subject["commit"], list_ancestors):
+            found = result
+    return found
+
+
+def _resolves(passed: PastScenario, failed: PastScenario, list_ancestors: AncestorLookup) -> bool:
+    """Return whether a later pass shows that a failure is over.
+
+    A pass of an older commit does not. Nor does a pass on another line of commits, while the checkout has the failed commit.
+    Otherwise that line may have replaced the failed one, as after a rebase.
+    """
+    commit = passed.subject["commit"]
+    if _place_among_ancestors([failed], commit, list_ancestors) or not list_ancestors(commit):
+        return True
+    is_checked_out = _place_among_ancestors([failed], "HEAD", list_ancestors)
+    return not (is_checked_out or _is_older(passed, failed.subject["commit"], list_ancestors))
+
+
+def _is_older(result: PastScenario, commit: str, list_ancestors: AncestorLookup) -> bool:
+    """Return whether git shows that a result tested a proper ancestor of a commit."""
+    return any(_place_among_ancestors([result], commit, list_ancestors).values())
+
+
+def _place_among_ancestors(results: Sequence[PastScenario], of: str, list_ancestors: AncestorLookup) -> dict[str, int]:
+    """Return the place of each commit label that names the commit ``of``, which is 0, or one of its ancestors."""
     labels = {one.subject["commit"] for one in results}
     lengths = {len(label) for label in labels if len(label) >= MIN_HASH_LENGTH}
-    ancestors = enumerate(list_ancestors(of.subject["commit"]))
+    ancestors = enumerate(list_ancestors(of))
     return {commit[:length]: place for place, commit in ancestors for length in lengths if commit[:length] in labels}
 
 
@@ -125,17 +156,18 @@ def _find_range_in_ancestry(
 
     Without an earlier pass on the branch, the good result is the nearest ancestor's, from any branch and any time.
     """
-    places = _place_among_ancestors(results, failed, list_ancestors)
+    places = _place_among_ancestors(results, failed.subject["commit"], list_ancestors)
     if failed.subject["commit"] not in places:
         return None
-    good, bad = _find_good_and_bad(failed, [one for one in on_branch if one.subject["commit"] in places])
+    line = sorted((one for one in on_branch if one.subject["commit"] in places), key=lambda one: places[one.subject["commit"]])
+    good, bad = _find_good_and_bad(failed, line)
     if good is None:
         placed = [(places[one.subject["commit"]], one) for one in results if one.subject["commit"] in places]
         failing = {place for place, one in placed if one.verdict == "fail"}
         good = next((one for place, one in sorted(placed, key=itemgetter(0)) if place not in failing), None)
     if good is None:
         return None
-    return good, bad if _place_among_ancestors([good], bad, list_ancestors) else failed
+    return good, bad if _place_among_ancestors([good], bad.subject["commit"], list_ancestors) else failed
 
 
 def _find_good_and_bad(failed: PastScenario, results: Sequence[PastScenario]) -> tuple[PastScenario | None, PastScenario]:

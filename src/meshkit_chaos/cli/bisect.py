@@ -179,7 +179,7 @@ def bisect_command(
 
 
 def _describe_nothing_to_search(name: str | None, *, new: bool) -> str:
-    failure = "new failure" if new else "failure"
+    failure = "new failure" if new else "failure" if name else "current failure"
     hint = "" if new or name else "; if a scenario has passed again since it failed, name that scenario"
     return f"nothing to search: the history has no {failure} with a commit in this environment{hint}"
 
