@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from gate_repository import git
+from in_process_cli import command
 from life_model import MESH, SLOW
 from msgspec import structs
 from real_repository import commit_and_push, imported_run, start_repository
@@ -146,6 +147,18 @@ def test_the_range_follows_the_ancestry(signs, commits, branches, expected, leng
         list_ancestors=list_ancestors,
     )
     assert (found.good[0], found.bad[0], found.current) == expected
+
+
+def test_bisect_names_what_it_has_searched_in_vain(tmp_path, monkeypatch):
+    """A failure may be in another scenario file, and a pass on another branch."""
+    start_repository(tmp_path, monkeypatch)
+    imported_run(branch="feature")
+    assert "no current failure of chaos-scenarios.yaml" in command("bisect").err
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    commit_and_push()
+    imported_run()
+    error = command("bisect", "--branch=main").err
+    assert ("a failed on main" in error, "with --branch" in error) == (True, True)
 
 
 def test_the_ancestry_comes_from_the_checkout(tmp_path, monkeypatch):

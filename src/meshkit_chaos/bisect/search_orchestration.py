@@ -93,13 +93,12 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
     """
     from meshkit_chaos.bisect.html_report import render_bisect_page  # noqa: PLC0415  # start-up time
 
-    good_ref = search.good or (failure.good if failure else "")
-    if not good_ref:
-        raise UsageError(
-            "the history has no earlier commit on which the scenario always passed", hint="specify one with --good"
-        )
     if failure is not None and not (search.good and search.bad):
         logger.info(_describe_failure(failure))
+    good_ref = search.good or (failure.good if failure else "")
+    if not good_ref:
+        hint = "specify one with --good; with --branch, only that branch's results are selected"
+        raise UsageError("the selected results have no earlier commit on which the scenario always passed", hint=hint)
     repository = options.repository()
     good, bad = repository.commit(good_ref), repository.commit(search.bad or (failure.bad if failure else "HEAD"))
     history = repository.load_range(good, bad)

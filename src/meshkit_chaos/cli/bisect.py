@@ -168,7 +168,7 @@ def bisect_command(
         raise UsageError("bisect needs a commit on which the scenario passes", hint=hint)
     night = find_failed_night(options, name, history=history, branch=branch, new=new) if has_history else None
     if night is None and (good is None or new):
-        logger.warning(_describe_nothing_to_search(name, new=new))
+        logger.warning(_describe_nothing_to_search(name, options.file, new=new))
         if form == "json":
             click.echo("null")
         return 0
@@ -178,10 +178,10 @@ def bisect_command(
     return 0 if result.is_conclusive else _EXIT_UNFINISHED
 
 
-def _describe_nothing_to_search(name: str | None, *, new: bool) -> str:
+def _describe_nothing_to_search(name: str | None, file: Path, *, new: bool) -> str:
     failure = "new failure" if new else "failure" if name else "current failure"
-    hint = "" if new or name else "; if a scenario has passed again since it failed, name that scenario"
-    return f"nothing to search: the history has no {failure} with a commit in this environment{hint}"
+    hint = "" if new or name else "; for another scenario file, pass --file; for a resolved failure, name its scenario"
+    return f"nothing to search: the history has no {failure} of {name or file} with a commit in this environment{hint}"
 
 
 def _parse_certainty(text: str) -> float:
