@@ -90,6 +90,7 @@ def _analyze_failure(results: Sequence[PastScenario], list_ancestors: AncestorLo
     failed = next((one for one in results if one.verdict == "fail"), None)
     if failed is None:
         return None
+    failed = _prefer_checked_out_failure(failed, results, list_ancestors)
     on_branch = [one for one in results if branch_of(one.subject) == branch_of(failed.subject)]
     unresolved = _find_unresolved_failure(on_branch, list_ancestors)
     failed = unresolved or failed
@@ -109,6 +110,19 @@ def _analyze_failure(results: Sequence[PastScenario], list_ancestors: AncestorLo
         first=[one.verdict for one in on_branch[:2]] == ["fail", "pass"],
         besides=describe_other_changes(good, bad) if good else (),
     )
+
+
+def _prefer_checked_out_failure(
+    newest: PastScenario, results: Sequence[PastScenario], list_ancestors: AncestorLookup
+) -> PastScenario:
+    """Return the newest failure, unless the checkout contains a later commit whose failure on another branch is unresolved."""
+    places = _place_among_ancestors(results, "HEAD", list_ancestors)
+    failures = (one for one in results if one.verdict == "fail" and one.subject["commit"] in places)
+    for branch in dict.fromkeys(branch_of(one.subject) for one in failures):
+        found = _find_unresolved_failure([one for one in results if branch_of(one.subject) == branch], list_ancestors)
+        if found and found.subject["commit"] in places and _is_older(newest, found.subject["commit"], list_ancestors):
+            newest = found
+    return newest
 
 
 def _find_unresolved_failure(results: Sequence[PastScenario], list_ancestors: AncestorLookup) -> PastScenario | None:
