@@ -35,6 +35,12 @@ if not thorough():
     providers.is_local_module_file = lambda path: False
 
 
+@pytest.fixture(scope="session", autouse=True)
+def nested_pytest_root(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """Give each pytest that a test starts a private root. In the shared one, it would spend minutes deleting old sessions."""
+    os.environ["PYTEST_DEBUG_TEMPROOT"] = str(tmp_path_factory.mktemp("n", numbered=False))
+
+
 @pytest.fixture
 def golden(
     snapshot: SnapshotAssertion, tmp_path_factory: pytest.TempPathFactory, request: pytest.FixtureRequest
