@@ -13,6 +13,7 @@ from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import load_latest_results
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard.shared.side_runs import unknown_ancestry
 from meshkit_chaos.gate.intermittent_fix_confirmation import REQUIRED_PASSES
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
@@ -77,7 +78,7 @@ def test_misspelt_cluster_is_listed_with_known_clusters(golden) -> None:
 def test_the_pages_name_the_cluster_and_its_last_good_build(clusters: int) -> None:
     """Neither the pages nor the metrics use whichever cluster finished last."""
     reader = make_cluster_history(".xx", clusters=clusters)
-    assert [one.verdict for one in load_latest_results(reader, ())] == ["fail"]
+    assert [one.verdict for one in load_latest_results(reader, (), unknown_ancestry)] == ["fail"]
     assert re.search(
         r"Fail About.*cluster eu-0: .*ast good 900d .{12}, first bad bad",
         render_page_text(page_url_paths.scenario_page("leader-killed"), reader),

@@ -67,3 +67,24 @@ def test_a_side_run_that_fails_is_no_regression(tmp_path, monkeypatch, late_run)
     assert ("main is not ready" in readiness, "first bad" in scenario) == (False, False)
     assert ("fails 1 in 2" in scenario) == (late_run == "an older commit")
     assert all(re.search(f"a newer run (of|with) {late_run}", page) for page in (readiness, scenario))
+
+
+@pytest.mark.parametrize(
+    ("history", "order", "uncommitted", "status", "has_passed"),
+    [
+        (".x", (1, 0), "", "fail", True),
+        ("x.", (1, 0), "", "pass", True),
+        ("x", (0,), ".", "fail", False),
+        (".", (0,), "x", "pass", True),
+        ("x", (), ".", "pass", True),
+    ],
+)
+def test_a_badge_and_the_metrics_show_the_newest_commit(tmp_path, monkeypatch, history, order, uncommitted, status, has_passed):
+    """Uncommitted work counts only if nothing else has run."""
+    record(tmp_path, monkeypatch, history, order)
+    if uncommitted:
+        Path("mesh.yaml").write_text(MESH % SPEEDS[uncommitted])
+        imported_run()
+    export_pages()
+    assert re.findall("pass|fail", Path("results/site/badge/scenario/a.svg").read_text())[0] == status
+    assert ('last_pass_timestamp_seconds{scenario="a"}' in command("dashboard", "metrics", "-").out) == has_passed

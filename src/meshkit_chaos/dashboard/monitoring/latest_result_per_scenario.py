@@ -10,10 +10,12 @@ from typing import Literal
 
 from msgspec import Struct
 
+from meshkit_chaos.dashboard.shared.side_runs import AncestryCheck, committed_results, split_off_late_runs
 from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastObjective, PastScenario, ResultQuery
 from meshkit_chaos.history.overview_table_cells import slowness_key
 from meshkit_chaos.history.result_grouping_by_cluster import deciding_result, with_failing_cluster
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
 
 VerdictOrMissing = VerdictName | Literal["missing"]
 
@@ -51,15 +53,21 @@ class Latest(Struct, frozen=True, kw_only=True):
     took: tuple[Took, ...] = ()
 
 
-def load_latest_results(reader: OverviewReader, invocations: Sequence[PastInvocation]) -> tuple[Latest, ...]:
+def load_latest_results(
+    reader: OverviewReader, invocations: Sequence[PastInvocation], is_ancestor: AncestryCheck
+) -> tuple[Latest, ...]:
     """Return the current status of every scenario in the history, sorted by name.
 
     ``invocations`` holds the newest invocations, newest first, and determines which scenarios were scheduled.
     """
-    deciding = {
-        one.scenario: deciding_result(with_failing_cluster(reader, [one])) for one in reader.results(ResultQuery(newest=1))
-    }
-    passed = {one.scenario: one.at for one in reader.results(ResultQuery(verdicts=("pass",), newest=1))}
+    late = {one.invocation for one in split_off_late_runs(invocations, is_ancestor)[1]}
+    deciding: dict[str, PastScenario | None] = {}
+    for result in reader.results(ResultQuery(newest=1)):
+        is_side_run = result.invocation in late or result.context.is_experiment
+        current = next(iter(_load_committed(reader, result.scenario, is_ancestor)), result) if is_side_run else result
+        deciding[result.scenario] = deciding_result(with_failing_cluster(reader, [current]))
+    passes = reader.results(ResultQuery(verdicts=("pass",), newest=1))
+    passed = {one.scenario: _time_of_last_pass(reader, one, is_ancestor) for one in passes}
     announced: dict[str, int] = {}
     for past in invocations:
         announced |= {name: past.at for name in past.announced if name not in announced}
@@ -71,6 +79,17 @@ def load_latest_results(reader: OverviewReader, invocations: Sequence[PastInvoca
         _build_status(name, known.get(name), deciding.get(name), passed.get(name), lost=name in lost)
         for name in sorted({*known, *announced})
     )
+
+
+def _load_committed(reader: OverviewReader, scenario: str, is_ancestor: AncestryCheck) -> list[PastScenario]:
+    """Load a scenario's results in the order in which its page considers them."""
+    return committed_results(reader.results(ResultQuery(scenarios=(scenario,), newest=SCENARIO_RESULTS)), is_ancestor)
+
+
+def _time_of_last_pass(reader: OverviewReader, newest_pass: PastScenario, is_ancestor: AncestryCheck) -> int | None:
+    """Return the time of a scenario's last pass. An experiment counts only if the scenario has no other results."""
+    committed = _load_committed(reader, newest_pass.scenario, is_ancestor) if newest_pass.context.is_experiment else ()
+    return max((one.at for one in committed if one.verdict == "pass"), default=None) if committed else newest_pass.at
 
 
 def _build_status(

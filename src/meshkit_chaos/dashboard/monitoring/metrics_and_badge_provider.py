@@ -22,7 +22,7 @@ class StatusFeeds:
 
     def latest_results(self) -> tuple[Latest, ...]:
         """Return the latest result of each scenario."""
-        return load_latest_results(self._sources.reader, self._sources.reader.newest(GRID_COLUMNS))
+        return load_latest_results(self._sources.reader, self._sources.reader.newest(GRID_COLUMNS), self._sources.is_ancestor)
 
     def metrics(self) -> str:
         """Render all metrics in the Prometheus text format."""
@@ -32,7 +32,7 @@ class StatusFeeds:
             MetricValues(
                 version=__version__,
                 newest=invocations[0].at if invocations else None,
-                scenarios=load_latest_results(self._sources.reader, invocations),
+                scenarios=load_latest_results(self._sources.reader, invocations, self._sources.is_ancestor),
                 environments=self._sources.environments(),
                 readiness=load_readiness(self._sources),
                 nights=self._sources.nights(invocations) if policy is not None and policy.nightly is not None else None,
