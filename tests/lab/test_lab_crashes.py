@@ -127,6 +127,21 @@ def test_recover_leaves_an_active_run_alone(corner: Sandbox) -> None:
     assert not corner.alive()
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("out", ["chaos-results/20260101-020000", "chaos-results"])
+def test_recover_without_an_argument_looks_in_the_default_results_directory(corner: Sandbox, out: str) -> None:
+    """It removes a crashed run's members, but a run that is still in progress is no problem."""
+    run = corner.run("leader-paused-long", out=out)
+    run.reached(ev.FaultInjected)
+    code, stdout, _ = corner.command("recover")
+    assert (code, "still in progress" in stdout, len(corner.members())) == (0, True, 3), stdout
+    kill_both(run)
+    code, stdout, _ = corner.command("recover")
+    assert (code, "rolled back; the environment is clean" in stdout) == (0, True), stdout
+    assert_undone(run)
+    assert "nothing to recover" in corner.command("recover")[1]
+
+
 def kill_both(run: LabRun) -> None:
     """Kill the watchdog and then the runner, before the runner can roll anything back."""
     watchdog = run.watchdog

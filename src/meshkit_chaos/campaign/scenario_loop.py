@@ -41,6 +41,7 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 
+DEFAULT_RESULTS: Final = Path("chaos-results")
 RUNS: Final = "runs"
 VERDICT: Final = "verdict.json"
 _CONTROL_NUMBER_OFFSET: Final = 100_000

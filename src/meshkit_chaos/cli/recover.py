@@ -16,8 +16,8 @@ from meshkit_chaos.execution.crashed_run_cleanup import RecoverCommandOptions, r
 from meshkit_chaos.input_files import load_environment_file
 
 _NOTHING_TO_RECOVER: Final = (
-    "no persistent environment needs recovery; to recover a run that deployed its own environment, pass its --out "
-    "directory, or by default `chaos-results`"
+    "nothing to recover in the persistent environments or in chaos-results; for results in another place, such as those of "
+    "--out or bisect, pass their directory"
 )
 
 
@@ -61,7 +61,8 @@ def recover_command(
     """Roll back the faults that a crashed run left behind, and report anything that is still wrong.
 
     TARGET is the directory of a run or of one or more invocations, the id of a running environment, or an environment file.
-    Without TARGET, the command recovers every persistent environment of the current user.
+    Without TARGET, the command recovers every persistent environment of the current user, and the runs in chaos-results
+    that deployed their own environment since this machine started.
 
     A run that deployed its own environment is found by its directory, so pass the --out directory in a CI cleanup step. On
     Kubernetes, its environment file is enough.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import os
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
@@ -12,7 +13,7 @@ from typing import Final
 
 from meshkit_chaos.campaign.invocation_event_log import LOG, InvocationStarted, read_invocation_log
 from meshkit_chaos.campaign.result_loader import find_dirty_runs
-from meshkit_chaos.campaign.scenario_loop import RUNS
+from meshkit_chaos.campaign.scenario_loop import DEFAULT_RESULTS, RUNS
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
@@ -59,7 +60,8 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, kind_of
 from meshkit_chaos.slo import Duration
 
-_RUN_IN_PROGRESS: Final = "the run is still in progress, or its watchdog is rolling it back"
+_STILL_IN_PROGRESS: Final = "the run is still in progress"
+_RUN_IN_PROGRESS: Final = f"{_STILL_IN_PROGRESS}, or its watchdog is rolling it back"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -96,7 +98,7 @@ def recover(
     """Roll back the faults that crashed runs left behind, and return the result for each run.
 
     ``target`` is a run directory, a results directory or an environment id. By default, every registered environment is
-    recovered.
+    recovered, and every environment that a run in the default results directory deployed.
     """
     if options.description is not None and target == options.description.name and not Path(target).exists():
         # The file shows which of the systems with this name is meant.
@@ -114,9 +116,26 @@ def recover(
         for run, environment in targets
     ]
     recovered += _recover_lost_runs(deployed) if deployed is not None else ()
+    if target is None and deployed is None and options.description is None:
+        for run in _find_local_deployments(DEFAULT_RESULTS):
+            result = _recover_under_lease(run, None, options, history=history, lease_name=lease, wait=wait)
+            # Nobody asked about this run, so it is no problem that it is still running.
+            recovered.append(replace(result, left=()) if result.left == (_STILL_IN_PROGRESS,) else result)
     finished = (run for run in sorted(Path(target).glob("runs/*/*")) if run not in dict(targets)) if target else ()
     recovered += (RecoveredRun(run=run, message=DATA_NOT_CHECKED) for run in finished if _has_unchecked_data(run))
     return [*recovered, *(_describe_torn_down_run(run) for run in _find_dirty_runs(target) if run not in dict(targets))]
+
+
+def _find_local_deployments(parent: Path) -> Iterator[Path]:
+    """Yield the unfinished runs under ``parent`` that deployed their own environment, as this user and since the last boot.
+
+    Other results may have been downloaded from another machine.
+    """
+    for log in sorted([*parent.glob(LOG), *parent.glob(f"*/{LOG}")]):
+        for run in find_runs_to_recover(log.parent):
+            started = read_events(run).started
+            if started is not None and started.deployed and (started.owner, started.boot) == (os.getuid(), boot_id()):
+                yield run
 
 
 def _has_unchecked_data(run: Path) -> bool:
@@ -229,7 +248,7 @@ def _recover_run(
         outcome = retry_while_busy(try_rollback, wait)
     except EnvironmentBusy:
         message = f"{_RUN_IN_PROGRESS}, or its lease has not expired yet; add `--wait 2m` to wait for that"
-        return RecoveredRun(run=run, left=("the run is still in progress",), message=message)
+        return RecoveredRun(run=run, left=(_STILL_IN_PROGRESS,), message=message)
     except ChaosError as error:
         parts = [f"cannot recover: {error.message}", error.hint]
         with contextlib.suppress(ChaosError):  # the journal may be unreadable

@@ -14,7 +14,7 @@ from typing import Final
 
 from meshkit_chaos.campaign.ci_run_url import ci_run_url, is_ci_job
 from meshkit_chaos.campaign.invocation_event_log import LOG
-from meshkit_chaos.campaign.scenario_loop import Campaign, CampaignListener, run_campaign
+from meshkit_chaos.campaign.scenario_loop import DEFAULT_RESULTS, Campaign, CampaignListener, run_campaign
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.clock import SystemClock
@@ -436,7 +436,7 @@ def with_default_spread(scenario: Scenario, spread: Duration) -> Scenario:
     return scenario if scenario.spread > ZERO_DURATION else msgspec.structs.replace(scenario, spread=spread)
 
 
-def choose_results_directory(out: Path | None, *, parent: Path = Path("chaos-results")) -> Path:
+def choose_results_directory(out: Path | None, *, parent: Path = DEFAULT_RESULTS) -> Path:
     """Return the directory for results: ``out``, or by default a new timestamped directory in ``parent``.
 
     Raises UsageError if ``out`` is not empty, and EnvironmentDirty if a run in it has not been rolled back.
