@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from virtual_runs import invoke, scenario_file_text, scenario_text
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_to_stored_values import plan_digest, to_history_values
+from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
 from meshkit_chaos.run_journal.stored_run_reader import read_record
 
 TWO_SCENARIOS = scenario_file_text(
@@ -75,6 +77,26 @@ def test_two_seeds_have_one_plan_digest(tmp_path: Path) -> None:
         invoke(tmp_path / str(seed), TWO_SCENARIOS, seed=seed)
         digests.add(scenarios_by_id(tmp_path / str(seed))["leader-killed"].runs[0].plan_digest)
     assert len(digests) == 1
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "[{fault: rolling-restart, target: {count: 2}}]",
+        "[{fault: rolling-restart, target: {share: 100%}}]",
+        "[{wait: 1s, jitter: 1s}, {fault: kill, target: {role: leader}, hold: 6s}]",
+        "[{repeat: 2, jitter: 1s, steps: [{fault: kill, target: {role: leader}, hold: 6s}]}]",
+    ],
+)
+def test_another_seed_is_no_changed_setting(tmp_path: Path, steps: str) -> None:
+    """The seed orders the members of a rolling fault and chooses the jitter. Another limit is still a change."""
+    results = []
+    for seed, limit in ((0, "5s"), (1, "5s"), (2, "5s"), (3, "5s"), (3, "6s")):
+        text = scenario_file_text(scenario_text(steps=steps, objectives=f"[{{converge: one-leader, within: {limit}}}]"))
+        invoke(tmp_path / f"{seed}-{limit}", text, seed=seed)
+        results.append(scenarios_by_id(tmp_path / f"{seed}-{limit}")["leader-killed"])
+    assert all(one.runs for one in results)
+    assert [bool(describe_other_changes(*pair)) for pair in pairwise(results)] == [False, False, False, True]
 
 
 def test_a_what_if_never_enters_history(tmp_path: Path) -> None:

@@ -165,7 +165,7 @@ def _changed_files(failed: PastScenario, own: PastScenario, sources: ScenarioSou
 
 def _has_same_environment(failed: PastScenario, own: PastScenario, sources: ScenarioSources) -> bool:
     """Return whether two results ran the same commands with the same settings. A pruned result has only a digest of them."""
-    if failed.context.settings and failed.context.settings == own.context.settings:
+    if failed.context.settings and failed.context.comparable_settings == own.context.comparable_settings:
         return True
     first, second = (_recorded_environment(sources.recorded, one) for one in (failed, own))
     if first is None or second is None:

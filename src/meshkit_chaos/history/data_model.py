@@ -118,6 +118,13 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The environment, Compose and configuration files with uncommitted settings. Empty for a CI job."""
     edited_tests: tuple[str, ...] = ()
     """The scenario file, environment files and scripts that had uncommitted changes. Empty for a CI job."""
+    unseeded_settings: str = ""
+    """What ``settings`` would be with the seed 0, if that differs: the seed chooses jitter and the order of rolling faults."""
+
+    @property
+    def comparable_settings(self) -> str:
+        """The digest of the settings that is equal for all seeds."""
+        return self.unseeded_settings or self.settings
 
     def seen_from(self, directory: str) -> RunContext:
         """Return these ``run`` command-line options with their paths relative to another directory of the repository."""

@@ -21,6 +21,8 @@ from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.judge.invocation_verdict import worst_environment_state
 from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Repetition, Verdict, VerdictName
+from meshkit_chaos.plan import Plan, compile_steps
+from meshkit_chaos.plan.planner import with_deadlines
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
@@ -104,6 +106,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         options=options,
         built_from=started.built_from,
         settings=plan_digest(record, binaries=False) if record is not None else "",
+        unseeded_settings=_unseeded_settings(record) if record is not None else "",
         ci_run=started.ci_run,
         tree=started.tree,
         named_files=started.named_files,
@@ -172,9 +175,20 @@ def plan_digest(record: Record, *, binaries: bool = True) -> str:
     Runs with the same digest did the same to the same kind of system. The timing is stored separately, so that older versions,
     which do not know it, compute the same digest. Without ``binaries``, two builds of one environment have the same digest.
     """
-    if record.started is None:
+    return _hash_plan(record.started.plan, binaries=binaries) if record.started is not None else ""
+
+
+def _unseeded_settings(record: Record) -> str:
+    """Return the settings digest of a run's plan with the steps of the seed 0, or "" if its own seed gives the same steps."""
+    if record.started is None or (plan := record.started.plan).control:
         return ""
-    original = record.started.plan
+    own, steps = (compile_steps(plan.scenario.steps, members=plan.capabilities.members, seed=one) for one in (plan.seed, 0))
+    if own == steps:
+        return ""
+    return _hash_plan(structs.replace(plan, nodes=with_deadlines(steps, plan.scenario, plan.environment)), binaries=False)
+
+
+def _hash_plan(original: Plan, *, binaries: bool) -> str:
     always = structs.replace(original.scenario, spread=Duration(0))
     encoded = encode(structs.replace(original, seed=0, moment=Duration(0), aimed=False, scenario=always))
     for absent in _UNSET_STEP_FIELDS:

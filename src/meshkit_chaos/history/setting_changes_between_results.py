@@ -37,7 +37,7 @@ def _settings_differ(first: PastScenario, second: PastScenario) -> bool:
     A plan includes the digests of built binaries. So if only the plans are known, they count only when the binaries are equal.
     """
     if first.context.settings and second.context.settings:
-        return first.context.settings != second.context.settings
+        return first.context.comparable_settings != second.context.comparable_settings
     binaries = [{facts.digest for run in result.runs for facts in run.executables} for result in (first, second)]
     return _are_known_and_disjoint(_plan_digests(first), _plan_digests(second)) and binaries[0] == binaries[1]
 

@@ -595,7 +595,7 @@ def is_same_build(first: PastScenario, second: PastScenario) -> bool:
     Different commits are one build only if the environment declares the binaries, because an interpreter or a third-party
     server stays the same while a commit fixes its script or its configuration.
     """
-    settings = ((first.context.settings, second.context.settings), (first.context.named_files, second.context.named_files))
+    settings = zip(*((one.context.comparable_settings, one.context.named_files) for one in (first, second)), strict=True)
     if any(one and other and one != other for one, other in settings):
         return False
     digests = [
