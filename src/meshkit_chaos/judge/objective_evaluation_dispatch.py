@@ -14,6 +14,7 @@ from msgspec import structs
 
 from meshkit_chaos.faults import Lift, Unshape
 from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.judge.abort_and_crash_findings import judge_outcome
 from meshkit_chaos.judge.handover_false_outages import excuse_handovers
 from meshkit_chaos.judge.host_overload_exemption import excuse_shortages
 from meshkit_chaos.judge.indicator_series import missing_metrics_hint, sampling_interval
@@ -127,6 +128,11 @@ def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
         verdict, sentence = "inconclusive", f"it is not known whether {name} recovers: the rollback left {frozen} paused"
     elif last.state == "bad" and (unlifted := _find_unlifted_fault(record)):
         verdict, sentence = "inconclusive", f"it is not known whether {name} recovers: {unlifted.reason}"
+    elif last.state == "bad" and _was_wait_cut_short(record, last, indicator):
+        verdict, sentence = (
+            "inconclusive",
+            f"it is not known whether {name} recovers: the run was interrupted before its samples covered `rollback.within`",
+        )
     elif last.state == "bad":
         verdict, sentence = (
             "fail",
@@ -144,6 +150,22 @@ def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
         evidence=seqs,
         indicator=name,
     )
+
+
+def _was_wait_cut_short(record: Record, last: IndicatorPoint, indicator: Indicator) -> bool:
+    """Return whether an interrupted run's ``last`` sample precedes the end of the time that the rollback allows.
+
+    The runner may have stopped waiting, or died before it stored its newest samples.
+    """
+    if record.started is None or judge_outcome(record).verdict == "pass":
+        return False
+    began = next((span.start for span in phase_spans(record) if span.phase == "verify"), None)
+    if began is None:
+        return True
+    deadline = began + record.started.plan.scenario.rollback.within.ns
+    waited = any(entry.t >= deadline for entry, _ in record.of(ev.EnvironmentVerified)) and not record.first(ev.WriterChanged)
+    slack = _FRESH_ROUNDS * sampling_interval(record, indicator) + record.started.plan.sample_lag.ns if waited else 0
+    return last.end + slack < deadline
 
 
 def _find_member_left_paused(record: Record) -> str:
