@@ -70,7 +70,7 @@ def _describe_assumptions(builds: BuildCache, tag: str, release: Commit, changed
     for path in (Path(one.path) for one in recipe.varied if not one.build):
         origin = repository.path_before_move(path, release, recipe.commit)
         if origin != path and not (recipe.document and repository.has_source(Path(recipe.document), release)):
-            yield f"{tag} has no {str(path)!r}, so it runs the same files from their earlier location, {str(origin)!r}"
+            yield f"{tag} has no {str(path)!r}, so its build uses the earlier location, {str(origin)!r}"
     if shared:
         yield f"{tag} runs with the current {format_list(map(repr, sorted(shared)))}, whose changes are not tested"
 

@@ -289,7 +289,7 @@ def _roll_back(run: Path, environment: Path | None, options: RecoverCommandOptio
         known_dirty = known_dirty or bool(_read_recovery_markers(environment))
         return asyncio.run(recover_without_journal(environment, run, known_dirty=known_dirty))
     _register_from_journal(run, options)
-    recovery = RecoveryOptions(writer="recover", reason="the recover command was run", keep_versions=options.accept)
+    recovery = RecoveryOptions(writer="recover", reason="the runner and its watchdog had ended", keep_versions=options.accept)
     outcome = asyncio.run(undo_run(run, SystemClock(), recovery))
     if outcome.left and options.accept and (started := read_events(run).started) is not None and not started.deployed:
         return asyncio.run(accept_current_state(environment_folder(started.environment_id)))

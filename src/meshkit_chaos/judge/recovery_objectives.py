@@ -416,9 +416,7 @@ def _explain_inconclusive(estimate: MeasuredInterval, query: RecoveryQuery, poin
         reasons = describe_unknown_reasons(points, measurement.window) or "samples are missing"
         return f"{format_count(estimate.unknown, 'sample')} unknown because {reasons}"
     if measurement.hi is None:
-        return (
-            "observation ended before a recovery was seen; if the run was interrupted, run it again, or else observe for longer"
-        )
+        return "no lasting recovery was seen; if the run was interrupted, run it again, or else observe for longer"
     window = [point for point in points if point.end >= query.since]
     longest = max((point.end - point.tick for point in window), default=0) if query.kind == "state" else 0
     action_time = query.origin[1] - query.origin[0]

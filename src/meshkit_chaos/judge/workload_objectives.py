@@ -92,6 +92,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         witness=tuple(_to_witness(one) for anomaly in result.anomalies for one in anomaly.witness),
     )
     hint = _add_final_read_advice(_build_hint(record, workload, result, verdict), workload, verdict, doubt, has_loss=bool(lost))
+    if verdict == "inconclusive" and (record.first(ev.SignalReceived) or record.crashed):
+        hint = ""  # the interruption caused the missing evidence
     return build(
         verdict=verdict, sentence=f"{name}: {sentence}", hint=hint, evidence=tuple(seq for seq, _ in ends), history=facts
     )
@@ -349,8 +351,6 @@ def _build_hint(record: Record, workload: Workload, result: HistoryResult, verdi
     """Return the commonest errors if the history lacks evidence, and otherwise how to see the history of a failure."""
     if _is_everything_lost(result):
         return "the final read returned none of the values; check that the workload extracts them correctly"
-    if verdict == "inconclusive" and record.first(ev.SignalReceived):
-        return ""  # the errors did not cause the missing evidence
     if verdict == "inconclusive":
         errors = Counter(read_errors(record.histories[workload.name].splitlines())).most_common(3)
         return "the most frequent errors: " + "; ".join(f"{error} ({count}×)" for error, count in errors) if errors else ""
