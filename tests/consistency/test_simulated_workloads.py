@@ -152,6 +152,26 @@ def test_a_loss_can_be_allowed(lose, verdict, golden):
     assert "acknowledged writes were lost" in " ".join(command("judge", "run").out.split())
 
 
+@pytest.mark.parametrize("lose", [{}, {"lose": "100ms"}])
+@pytest.mark.parametrize(
+    ("dropped", "caveat"),
+    [(range(40), "older data may be lost too"), (range(200, 10**6), "the loss may continue"), (range(50, 90), "")],
+)
+def test_an_open_ended_loss_has_no_period_that_an_override_could_accept(monkeypatch, dropped, caveat, lose):
+    """Its period would only show how long the run was."""
+    apply, writes = WorkloadStore.apply, count()
+
+    def drop_some(store, model, member, request, behaviour):
+        is_dropped = request.f == "add" and next(writes) in dropped
+        return Reply("ok") if is_dropped else apply(store, model, member, request, behaviour)
+
+    monkeypatch.setattr(WorkloadStore, "apply", drop_some)
+    write_scenarios({"consistent": "data"} | lose, workload=make_workload("set"))
+    finding = simulate("")["consistent-data"]
+    assert (finding.verdict, finding.history.lost_for is None) == ("fail", bool(caveat))
+    assert finding.sentence.endswith(caveat)
+
+
 def test_the_summary_of_a_pass_shows_an_allowed_loss(monkeypatch):
     """The job summary is all that most people read of a run that passed."""
     apply, writes = WorkloadStore.apply, count()

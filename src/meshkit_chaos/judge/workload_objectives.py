@@ -64,8 +64,8 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     lost_for, may_lose = _shortest_loss(lost) if lost else 0, objective.within.ns if objective.within else 0
     is_old = bool(may_lose and lost and _precedes_faults(record, lost, by=may_lose))
     only_loss = only_loss and not is_old
-    if may_lose and lost:
-        doubt = doubt or _find_unbounded_loss(result, may_lose)
+    unbounded = _find_unbounded_loss(result, may_lose or lost_for) if lost else ""
+    doubt = doubt or (unbounded if may_lose else "")
     verdict: VerdictName = "inconclusive" if doubt else "pass"
     if result.anomalies and not (only_loss and may_lose and lost_for <= may_lose):
         verdict = "fail"
@@ -82,11 +82,13 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         sentence += coverage + (unread_members and f"; the final read did not succeed on {unread_members}")
     elif lost and disagreement:
         sentence += f", at least on some members; {disagreement}"
+    elif unbounded:
+        sentence += "; older data may be lost too" if result.oldest_lost else "; the loss may continue"
     facts = HistoryFacts(
         operations=result.operations,
         acknowledged=result.acknowledged,
         anomalies={one.kind: len(one.affected) for one in result.anomalies},
-        lost_for=lost_for if only_loss and not doubt and (lost or may_lose) else None,
+        lost_for=lost_for if only_loss and not (doubt or unbounded) and (lost or may_lose) else None,
         may_lose=may_lose,
         untested=coverage.removeprefix("; "),
         witness=tuple(_to_witness(one) for anomaly in result.anomalies for one in anomaly.witness),
