@@ -86,5 +86,6 @@ def test_a_badge_and_the_metrics_show_the_newest_commit(tmp_path, monkeypatch, h
         Path("mesh.yaml").write_text(MESH % SPEEDS[uncommitted])
         imported_run()
     export_pages()
+    assert ("edited files" in Path("results/site/grid.html").read_text()) == bool(uncommitted)
     assert re.findall("pass|fail", Path("results/site/badge/scenario/a.svg").read_text())[0] == status
     assert ('last_pass_timestamp_seconds{scenario="a"}' in command("dashboard", "metrics", "-").out) == has_passed

@@ -44,6 +44,7 @@ class GridCell(Struct, frozen=True, kw_only=True, gc=False):
     href: str = ""
     flaky: bool = False
     set_aside: bool = False
+    experiment: bool = False
     waived: bool = False
 
     @property
@@ -276,6 +277,7 @@ def _build_cell(name: str, night: NightColumn, results: Sequence[ResultCell], *,
         + page_url_paths.scenario_anchor(name),
         flaky=worst.flaky,
         set_aside=not worst.counts,
+        experiment=worst.is_experiment,
     )
 
 
