@@ -192,3 +192,11 @@ def test_failing_and_undecided_scenarios_are_a_fail(tmp_path: Path) -> None:
     first = scenario_text(objectives=FAST)
     invoked = invoke(tmp_path / "out", scenario_file_text(first, SECOND_SCENARIO))
     check_not_a_pass(invoked, code=1, verdict="fail", scenarios=("leader-killed",))
+
+
+@pytest.mark.parametrize("from_all_files", [False, True])
+def test_an_unknown_scenario_may_be_in_another_file(from_all_files: bool) -> None:
+    """`ci run` reads every file, and has no --file."""
+    with pytest.raises(UsageError) as raised:
+        select_scenarios((), patterns=["power"], tags=[], from_all_files=from_all_files)
+    assert ("--file" in raised.value.hint) != from_all_files

@@ -152,7 +152,7 @@ def test_required_scenarios_are_read_from_git(tmp_path: Path, monkeypatch: pytes
     run_on_branch("m2", "main", scenario_file_text("a"), "a")
     Path("lab/more.yaml").write_text(scenario_file_text("c"), encoding="utf-8")
     commit_all("c moved")
-    assert "c has no result for this build" in run_gate_check("--policy-ref", "main", subject="m2").out
+    assert "c has no valid result for this build" in run_gate_check("--policy-ref", "main", subject="m2").out
 
 
 def test_dashboard_ignores_a_retired_scenario(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:

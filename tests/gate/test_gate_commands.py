@@ -41,7 +41,7 @@ def test_exit_codes_for_pass_failure_and_missing_result() -> None:
     run_and_import("one")
     assert (run_gate_check().code, run_gate_check().out.partition(":")[0]) == (0, "OPEN")
     other = run_gate_check(subject="c2")
-    assert (other.code, "no result for this build" in other.out) == (2, True)
+    assert (other.code, "no valid result for this build" in other.out) == (2, True)
     run_and_import("two", TOO_STRICT)
     assert (run_gate_check().code, run_gate_check().out.partition(":")[0]) == (1, "BLOCKED")
 

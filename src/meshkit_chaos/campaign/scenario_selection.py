@@ -11,7 +11,9 @@ from meshkit_chaos.scenario.model import Scenario, ScenarioFilter
 from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 
 
-def select_scenarios(scenarios: Sequence[Scenario], *, patterns: Sequence[str], tags: Sequence[str]) -> tuple[Scenario, ...]:
+def select_scenarios(
+    scenarios: Sequence[Scenario], *, patterns: Sequence[str], tags: Sequence[str], from_all_files: bool = False
+) -> tuple[Scenario, ...]:
     """Return the scenarios that match any of the patterns and have any of the tags, in file order.
 
     An empty list of patterns or tags does not restrict the selection. Raises UsageError for an unknown plain id, whereas a glob
@@ -21,10 +23,9 @@ def select_scenarios(scenarios: Sequence[Scenario], *, patterns: Sequence[str], 
     for pattern in patterns:
         if pattern not in ids and not set(pattern) & set("*?["):
             near = difflib.get_close_matches(pattern, ids, n=1)
-            raise UsageError(
-                f"there is no scenario {pattern!r}",
-                hint=f"did you mean {near[0]!r}?" if near else f"available: {', '.join(ids) or 'none'}",
-            )
+            available = f"available: {', '.join(ids) or 'none'}"
+            available += "" if from_all_files else "; for another scenario file, pass --file"
+            raise UsageError(f"there is no scenario {pattern!r}", hint=f"did you mean {near[0]!r}?" if near else available)
     return tuple(filter(selection_filter(patterns, tags), scenarios))
 
 

@@ -146,7 +146,7 @@ def select_by_file(project: ProjectSettings, request: RunRequest) -> dict[str, l
     tags = () if request.trigger == "on-demand" else project.tags
     files = {name: load_scenarios_alone(Path(name)).scenarios for name in project.scenarios}
     everything = [scenario for scenarios in files.values() for scenario in scenarios]
-    if not select_scenarios(everything, patterns=request.scenarios, tags=tags):
+    if not select_scenarios(everything, patterns=request.scenarios, tags=tags, from_all_files=True):
         raise CannotRun(f"nothing was run: the selection matches none of {', '.join(one.id for one in everything)}")
     selections, before = {}, 0
     for name, scenarios in files.items():

@@ -505,7 +505,7 @@ _CODE_PHRASES: dict[ItemCode, str] = {
     "not-run": "did not run",
     "missing": "has no result",
     "stale": "has no recent result",
-    "other-subject": "has no result for this build",
+    "other-subject": "has no valid result for this build",
     "other-class": "has no result from the required environment class",
     "no-objective": "lacks an objective",
     "too-few-runs": "has too few runs",
