@@ -24,6 +24,7 @@ from meshkit_chaos.dashboard.compare.release_comparison import ReleaseResults, c
 from meshkit_chaos.dashboard.data_sources import RECENT_INVOCATIONS, DataSources
 from meshkit_chaos.dashboard.run.page import build_run_page
 from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard.shared.side_runs import in_commit_order
 from meshkit_chaos.history.data_model import InvocationResults, PastInvocation
 from meshkit_chaos.trends.display_formats import format_minute
 from meshkit_chaos.trends.release_grouping import Release, group_releases
@@ -43,16 +44,16 @@ def render_compare_page(sources: DataSources, page_path: str, parameters: Mappin
     If a requested item does not exist, the page reports that.
     """
     invocations = sources.reader.newest(RECENT_INVOCATIONS)
-    known = _load_releases(sources)
+    builds, known = _committed_builds(sources, invocations), _load_releases(sources)
     before, after = parameters.get("before", ""), parameters.get("after", "")
     comparisons = (
         _requested_comparison(sources, page_path, before, after, known)
         if before and after
-        else _default_comparisons(sources, page_path, invocations, known)
+        else _default_comparisons(sources, page_path, builds, known)
     )
     if not (before and after) and invocations:  # preselect what is shown
-        other = _find_previous_build(invocations, _on_newest_branch(invocations)) or invocations[-1]
-        before, after = other.invocation, invocations[0].invocation
+        other = _find_previous_build(_on_newest_branch(builds)) or builds[-1]
+        before, after = other.invocation, builds[0].invocation
     release_choices = tuple(
         CompareChoice(
             value=RELEASE_PREFIX + one.name,
@@ -72,6 +73,15 @@ def render_compare_page(sources: DataSources, page_path: str, parameters: Mappin
     )
 
 
+def _committed_builds(sources: DataSources, invocations: Sequence[PastInvocation]) -> list[PastInvocation]:
+    """Return the invocations without a developer's experiments, unless there are no others, with the newest commit first."""
+    cells = sources.reader.cells([one.invocation for one in invocations])
+    experiments = {cell.invocation for cell in cells if cell.is_experiment}
+    return in_commit_order(
+        [one for one in invocations if one.invocation not in experiments] or invocations, sources.is_ancestor
+    )
+
+
 def _default_comparisons(
     sources: DataSources, page_path: str, invocations: Sequence[PastInvocation], all_releases: Sequence[Release]
 ) -> tuple[ComparisonTable, ...]:
@@ -81,7 +91,7 @@ def _default_comparisons(
     earlier releases.
     """
     newest, on_branch = invocations[0] if invocations else None, _on_newest_branch(invocations)
-    previous = _find_previous_build(invocations, on_branch)
+    previous = _find_previous_build(on_branch)
     first = compare_invocations(
         "The newest build and the previous build", *_load_pair(sources, previous, newest), page_path=page_path
     )
@@ -97,9 +107,9 @@ def _on_newest_branch(invocations: Sequence[PastInvocation]) -> list[PastInvocat
     return [one for one in invocations if one.subject.get("branch") == invocations[0].subject.get("branch")]
 
 
-def _find_previous_build(invocations: Sequence[PastInvocation], on_branch: Sequence[PastInvocation]) -> PastInvocation | None:
+def _find_previous_build(on_branch: Sequence[PastInvocation]) -> PastInvocation | None:
     """Return the newest earlier invocation on the branch that tested a different build than the newest one."""
-    return next((one for one in on_branch if one.at < invocations[0].at and one.subject != invocations[0].subject), None)
+    return next((one for one in on_branch if one.subject != on_branch[0].subject), None)
 
 
 def _load_pair(
