@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
@@ -89,3 +90,29 @@ def test_a_badge_and_the_metrics_show_the_newest_commit(tmp_path, monkeypatch, h
     assert ("edited files" in Path("results/site/grid.html").read_text()) == bool(uncommitted)
     assert re.findall("pass|fail", Path("results/site/badge/scenario/a.svg").read_text())[0] == status
     assert ('last_pass_timestamp_seconds{scenario="a"}' in command("dashboard", "metrics", "-").out) == has_passed
+
+
+@pytest.mark.parametrize(("history", "order", "uncommitted"), [(".x", (0, 1), "."), ("x.", (0, 1), "x"), (".x", (1, 0), "")])
+def test_the_compare_page_shows_the_two_newest_commits(tmp_path, monkeypatch, history, order, uncommitted):
+    """An uncommitted change would hide the difference, and a late run would reverse it."""
+    record(tmp_path, monkeypatch, history, order)
+    if uncommitted:
+        Path("mesh.yaml").write_text(MESH % SPEEDS[uncommitted])
+        imported_run()
+    export_pages()
+    changes = re.findall(r"\w+ became \w+", Path("results/site/compare.html").read_text())
+    assert set(changes) == {"pass became fail" if history == ".x" else "fail became pass"}
+
+
+@pytest.mark.parametrize(("history", "shown"), [(".x", "fail"), ("x.", "invalid")])
+def test_an_interrupted_rerun_does_not_hide_a_failure(tmp_path, monkeypatch, history, shown):
+    """It does not confirm a pass either."""
+    old, new = record(tmp_path, monkeypatch, history, (0, 1))
+    command("run", "--out=results/rerun", f"--subject=commit={new}", "--subject=branch=main")
+    (journal,) = Path("results/rerun").glob("runs/a/*/journal.jsonl")
+    lines = journal.read_text().splitlines(keepends=True)
+    journal.write_text("".join(takewhile(lambda line: "effect.observed" not in line, lines)))
+    assert command("history", "import", "results/rerun").code == 0
+    assert f"became {shown}" in command("history", "compare", f"commit={old}", f"commit={new}").out
+    assert ("a newer run of this commit has no verdict" in export_pages()[1]) == (shown == "fail")
+    assert re.findall("fail|invalid", Path("results/site/badge/scenario/a.svg").read_text())[0] == shown

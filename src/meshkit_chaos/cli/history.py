@@ -272,7 +272,7 @@ def compare_command(before: str, after: str, history: str, artifacts: str | None
     KEY=VALUE.
 
     For a subject label, the command uses the newest result of each scenario. If the same build failed that scenario in another
-    cluster, it uses that failure instead.
+    cluster, or before a rerun without a verdict, it uses that failure instead.
     """
     with open_history(history, artifacts=artifacts) as opened:
         results = compare_results(_find_results(opened, before), _find_results(opened, after))
@@ -318,11 +318,7 @@ def _newest_of_commit(history: History, query: ResultQuery) -> tuple[PastScenari
 
 def _find_deciding_result(history: History, newest: PastScenario) -> PastScenario:
     """Return the result that decides a scenario's verdict across all clusters that ran the same build as ``newest``."""
-    if not cluster_of(newest):
+    if not cluster_of(newest) and newest.verdict in ("pass", "fail"):
         return newest
-    return (
-        deciding_result(
-            query_with_current_ids(history, ResultQuery(scenarios=(newest.scenario,), subject=build_labels(newest)))
-        )
-        or newest
-    )
+    results = query_with_current_ids(history, ResultQuery(scenarios=(newest.scenario,), subject=build_labels(newest)))
+    return deciding_result([one for one in results if not one.context.is_experiment]) or newest

@@ -7,6 +7,7 @@ distinguish nothing, so their results are treated as one series.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from itertools import takewhile
 from typing import Final, Protocol, TypeVar
 
 from msgspec import structs
@@ -100,17 +101,22 @@ def deciding_result(results: Sequence[PastScenario]) -> PastScenario | None:
     """Return the result that represents a scenario's current state across clusters, or None if none is valid.
 
     That is the newest valid result, unless the same build failed in another cluster and that is still the cluster's latest
-    result. ``results`` are newest first.
+    result. A rerun without a verdict does not replace a failure of the same commit. ``results`` are newest first.
     """
-    latest: dict[str, PastScenario] = {}
-    for result in results:
-        if result.counts:
-            latest.setdefault(cluster_of(result), result)
+    latest = {name: _standing_result(own) for name, own in group_by_cluster(one for one in results if one.counts).items()}
     if not latest:
         return None
     newest = next(iter(latest.values()))
     same_build = (result for result in latest.values() if result.subject == newest.subject | {"cluster": cluster_of(result)})
     return next((result for result in same_build if result.verdict == "fail" and is_same_fanout(result, newest)), newest)
+
+
+def _standing_result(results: Sequence[PastScenario]) -> PastScenario:
+    """Return the newest result, or the failure of the same commit that only reruns without a verdict have followed."""
+    newest = results[0]
+    reruns = takewhile(lambda one: "commit" in one.subject and one.subject == newest.subject, results)
+    decided = next((one for one in reruns if one.verdict in ("pass", "fail")), newest)
+    return decided if decided.verdict == "fail" else newest
 
 
 def with_failing_cluster(history: HistoryReader, results: Sequence[PastScenario]) -> Sequence[PastScenario]:

@@ -63,8 +63,8 @@ def load_latest_results(
     late = {one.invocation for one in split_off_late_runs(invocations, is_ancestor)[1]}
     deciding: dict[str, PastScenario | None] = {}
     for result in reader.results(ResultQuery(newest=1)):
-        is_side_run = result.invocation in late or result.context.is_experiment
-        current = next(iter(_load_committed(reader, result.scenario, is_ancestor)), result) if is_side_run else result
+        may_not_count = result.invocation in late or result.context.is_experiment or result.verdict not in ("pass", "fail")
+        current = deciding_result(_load_committed(reader, result.scenario, is_ancestor) if may_not_count else ()) or result
         deciding[result.scenario] = deciding_result(with_failing_cluster(reader, [current]))
     passes = reader.results(ResultQuery(verdicts=("pass",), newest=1))
     passed = {one.scenario: _time_of_last_pass(reader, one, is_ancestor) for one in passes}

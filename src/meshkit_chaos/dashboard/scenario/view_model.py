@@ -304,6 +304,8 @@ def _describe_uncounted(newest: PastScenario, deciding: PastScenario | None, con
         return "a newer result was marked invalid"
     if newest.context.is_experiment:
         return EXPERIMENT
+    if newest.subject == deciding.subject:
+        return "a newer run of this commit has no verdict"
     return "" if committed_results([newest, deciding], context.is_ancestor)[0] == newest else OLDER_COMMIT
 
 
