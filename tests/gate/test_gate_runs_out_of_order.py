@@ -116,3 +116,14 @@ def test_an_interrupted_rerun_does_not_hide_a_failure(tmp_path, monkeypatch, his
     assert f"became {shown}" in command("history", "compare", f"commit={old}", f"commit={new}").out
     assert ("a newer run of this commit has no verdict" in export_pages()[1]) == (shown == "fail")
     assert re.findall("fail|invalid", Path("results/site/badge/scenario/a.svg").read_text())[0] == shown
+
+
+@pytest.mark.parametrize("order", [(0, 1), (0, 1, 3), (3, 1, 0)])
+def test_a_failed_experiment_is_not_dated_from_an_earlier_failure(tmp_path, monkeypatch, order):
+    """That failure was fixed in a commit that has not run yet."""
+    commits = record(tmp_path, monkeypatch, ".x..", order)
+    git("switch", "--detach", commits[2])
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    imported_run()
+    (item,) = (one for one in gate_decision()["items"] if one["code"] == "failed")
+    assert (item.get("first_bad"), item.get("last_good")) == (None, None)

@@ -23,6 +23,8 @@ def find_streak_bounds(case: RequiredScenario, code: ItemCode) -> tuple[Sighting
         return None, None
     branch = case.newest.subject.get("branch") if case.newest is not None else case.branch
     failed = next((one for one in (*case.own, *case.trail) if one.verdict == "fail"), None)
+    if code == "failed" and failed is not None and failed not in case.own and failed.context.is_experiment:
+        return None, None  # uncommitted changes may be the cause, so no commit's streak explains the failure
     series = cluster_series(failed, (*case.later_runs, *case.trail)) if failed is not None and code == "failed" else case.trail
     if failed is not None and code == "failed" and not cluster_of(failed):
         others = {*map(case.environment_of, case.own), *(one.path for one in case.listed)} - {case.environment_of(failed)}
