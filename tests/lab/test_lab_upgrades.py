@@ -223,6 +223,7 @@ def test_a_new_version_that_cannot_start_fails_as_the_new_build(place, tmp_path)
     assert "this version cannot read the data" in (run.out / "report.html").read_text()
     (objective,) = past_objectives(run.verdict())  # the gate quotes this
     assert "could not start with the new version" in objective.sentence
+    assert [one.clean for one in run.events(ev.EnvironmentVerified)] == [False]
 
 
 @pytest.mark.parametrize(

@@ -438,6 +438,8 @@ class Engine:
             self.emit(ev.FingerprintTaken(when="after", members=after))
         if restores:
             differences = await self._restore_first_version(differences)
+        elif futile and not differences:  # the last attempt to start a member may not have crashed yet
+            differences = tuple(f"{member} did not start again" for member in sorted(self._executor.failed_starts.down))
         await self._conclude_verification(differences, unstable=unstable, measured=not restores)
 
     async def _check_readiness_after_upgrade(self, until: int) -> None:
