@@ -119,7 +119,7 @@ def recover(
     if target is None and deployed is None and options.description is None:
         for run in _find_local_deployments(DEFAULT_RESULTS):
             result = _recover_under_lease(run, None, options, history=history, lease_name=lease, wait=wait)
-            # Nobody asked about this run, so it is no problem that it is still running.
+            # An active run that was not named as the target must not change the exit code.
             recovered.append(replace(result, left=()) if result.left == (_STILL_IN_PROGRESS,) else result)
     finished = (run for run in sorted(Path(target).glob("runs/*/*")) if run not in dict(targets)) if target else ()
     recovered += (RecoveredRun(run=run, message=DATA_NOT_CHECKED) for run in finished if _has_unchecked_data(run))
