@@ -5,14 +5,16 @@ from __future__ import annotations
 import re
 
 import pytest
-from gate_builders import NOW, SUBJECT, make_history, make_policy, make_result, make_run
+from gate_builders import NOW, SUBJECT, make_decision, make_history, make_policy, make_result, make_run
 from in_process_cli import command
 from msgspec import structs
 from real_repository import imported_run, start_repository
 
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.tested_digests import last_tested_digests
 from meshkit_chaos.history.data_model import RecordedScenarios, RunContext
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment
@@ -108,3 +110,44 @@ def test_a_digest_with_match_commit_gets_a_warning(tmp_path, monkeypatch, golden
     ended = command("gate", "check", "--subject", "commit=HEAD", "--digest", "mesh.yaml")
     assert ended.code == 0
     assert ended.err == golden
+
+
+EXPERIMENTS = [RunContext(edited=("store.py",)), RunContext(checkout="002471e")]
+
+
+def built(verdict, hours, digest, **details):
+    return ran(verdict, hours, {"node-1": digest}, declared=digest, **details)
+
+
+@pytest.mark.parametrize("context", EXPERIMENTS)
+@pytest.mark.parametrize(("failed_binary", "opens"), [("a", False), ("x", True)])
+def test_a_later_experiment_does_not_change_which_binaries_a_commit_has(context, failed_binary, opens):
+    """The commit's binary is ``a``, so only a failure of ``a`` under another commit blocks it."""
+    failure = built("fail", 30 * 24, failed_binary, commit="002471e")
+    history = make_history(failure, built("pass", 2, "a"), built("pass", 1, "x", context=context))
+    evidence = gather_evidence(history, make_policy(), SUBJECT, now=NOW)
+    assert (not evidence.against) == opens
+
+
+def test_an_uncommitted_edit_is_not_blamed_on_the_commit_that_has_the_same_edit():
+    """The gate names the uncommitted file, and does not claim that the build has the other commit's binaries."""
+    experiment = built("fail", 1, "x", context=RunContext(edited=("store.py",)))
+    (item,) = check("", built("fail", 3, "x", commit="002471e"), experiment, match="commit").items
+    assert item.sentence.startswith("it failed with uncommitted changes in 'store.py'")
+
+
+@pytest.mark.parametrize(
+    ("context", "expected"), [*((one, "a") for one in EXPERIMENTS), (RunContext(edited=("store.py",), ci_run="7"), "x")]
+)
+def test_the_tested_binaries_of_a_commit_are_not_those_of_an_experiment(context, expected):
+    """``--digest tested`` skips a developer's edits, but not the edits that a pipeline makes to every commit."""
+    history = make_history(built("pass", 2, "a"), built("pass", 1, "x", context=context))
+    assert last_tested_digests(history, "c0ffee") == (expected,)
+
+
+def test_an_unselected_failure_of_an_experiment_is_labelled():
+    """The note on failures that the policy does not select does not present an uncommitted edit as the build's fault."""
+    policy = make_policy(b"version: 1\nmatch: commit\nrequirements: [{id: one, scenarios: [leader-killed]}]\n")
+    experiment = built("fail", 1, "x", scenario="rollback", context=RunContext(edited=("store.py",)))
+    decision = make_decision(make_history(built("pass", 2, "a"), built("fail", 3, "a", scenario="rollout"), experiment), policy)
+    assert any(note.endswith("do not count: rollback (with uncommitted changes), rollout") for note in decision.notes)

@@ -13,6 +13,7 @@ from msgspec import Struct, structs
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.policy_data_model import Match
+from meshkit_chaos.gate.tested_digests import committed_builds_first
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.native_binaries.directory_content import combine_digests
@@ -50,7 +51,7 @@ def find_attributed_failures(
     failures = [
         *invalidated_failures(own),
         *_pruned_failures(pruned_results, subject, match),
-        *_same_binary_failures(own, failed),
+        *_same_binary_failures(own, failed, match),
     ]
     for name, others in names.items():
         same_id = tuple(one for one in own if one.scenario == name)
@@ -58,7 +59,7 @@ def find_attributed_failures(
             old_own, old_pruned, old_failed = (results_under_id(name, some, (other,)) for some in (own, pruned_results, failed))
             held = (*_valid_failures(old_own), *invalidated_failures(old_own), *_pruned_failures(old_pruned, subject, match))
             failures += [
-                with_former_id(other, one) for one in (*held, *_same_binary_failures((*same_id, *old_own), old_failed))
+                with_former_id(other, one) for one in (*held, *_same_binary_failures((*same_id, *old_own), old_failed, match))
             ]
     return {
         name: tuple(one for one in failures if one.result.scenario == name)
@@ -105,13 +106,16 @@ def _pruned_failures(pruned: Iterable[PastScenario], subject: Subject, match: Ma
             )
 
 
-def _same_binary_failures(own: tuple[PastScenario, ...], failing: Iterable[PastScenario]) -> Iterator[AttributedFailure]:
+def _same_binary_failures(
+    own: tuple[PastScenario, ...], failing: Iterable[PastScenario], match: Match
+) -> Iterator[AttributedFailure]:
     """Yield the failures of other builds that deployed the same binaries as this build.
 
     Only binaries that the environment declares identify a build. An interpreter or a third-party server is the same for all
     builds. Each environment may have its own binaries, and a rebuild replaces them.
     """
-    newest = {(one.scenario, one.context.options, cluster_of(one)): one for one in reversed(own) if _executable_digests(one)}
+    builds = committed_builds_first(own) if match == "commit" else own
+    newest = {(one.scenario, one.context.options, cluster_of(one)): one for one in reversed(builds) if _executable_digests(one)}
     deployed = {(one.scenario, _executable_digests(one)) for one in newest.values()}
     known = {(one.invocation, one.scenario) for one in own}
     for result in failing:

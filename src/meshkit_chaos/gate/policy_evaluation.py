@@ -590,7 +590,8 @@ def _unselected_failure_notes(policy: Policy, evidence: Evidence, subject: Subje
         ]
         if not any(in_required_class(requirement, failure) for requirement in selecting):
             where = f" in the environment class {failure.environment_class}" if selecting else ""
-            unselected.add(failure.scenario + where)
+            files = f" (with {failure.context.describe_experiment()})" if failure.context.is_experiment else ""
+            unselected.add(failure.scenario + where + files)
     if unselected:
         yield f"failures of this build that the policy does not select, and that do not count: {', '.join(sorted(unselected))}"
 
