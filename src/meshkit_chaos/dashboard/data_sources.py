@@ -235,7 +235,7 @@ class DataSources:
         return self.gate.answer(effective, lambda: self._compute_decision(effective))
 
     def _compute_decision(self, overrides: Overrides) -> Decision | None:
-        """Compute the gate's decision on the newest build of the most important branch.
+        """Compute the gate's decision on the newest build of the most important branch, ignoring developers' experiments.
 
         Return None if there is no policy, no invocation, or no way to identify the build.
         """
@@ -246,7 +246,10 @@ class DataSources:
             return None
         rank = make_branch_ranker(policy)
         recent = select_recent_invocations(newest, newest=RECENT_INVOCATIONS, rank=rank)
-        leading = find_leading_invocation(in_commit_order(recent, self.is_ancestor), rank)
+        cells = recorded.cells([one.invocation for one in recent])
+        experiments = {one.invocation for one in cells} - {one.invocation for one in cells if not one.is_experiment}
+        committed = [one for one in recent if one.invocation not in experiments]
+        leading = find_leading_invocation(in_commit_order(committed or recent, self.is_ancestor), rank)
         found = recorded.invocation(leading.invocation)
         runs = [run for one in (found[1] if found else ()) for run in one.runs]
         members = {member: digest for run in runs for member, digest in run.binaries.items()}

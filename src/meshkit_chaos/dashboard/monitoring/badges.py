@@ -74,10 +74,10 @@ def _status_label(cell: ReadinessCell) -> str:
     return STATUS_LABELS[cell.status].lower()
 
 
-def render_release_badge(readiness: Readiness, release: str = "", *, gate_closed: bool = False) -> str:
+def render_release_badge(readiness: Readiness, release: str = "", *, gate_problem: str = "") -> str:
     """Render an SVG badge that shows whether a release, by default the newest, is ready.
 
-    ``gate_closed`` is true if the gate blocks the newest release.
+    ``gate_problem`` is the message for the newest release if the gate is not open.
     """
     names = [name for name, _ in readiness.releases]
     wanted = release or (names[0] if names else "")
@@ -88,8 +88,8 @@ def render_release_badge(readiness: Readiness, release: str = "", *, gate_closed
         return render_badge(wanted, f"{format_count(summary.bad, 'scenario')} not passing", "fail")
     if untested := len(readiness.untested) + len(readiness.watched):
         return render_badge(wanted, f"{format_count(untested, 'module')} untested", "not-run")
-    if gate_closed and wanted == names[0]:
-        return render_badge(wanted, "the gate is not open", "inconclusive")
+    if gate_problem and wanted == names[0]:
+        return render_badge(wanted, gate_problem, "inconclusive")
     if summary.nights.unsteady:
         return render_badge(wanted, summary.words, "inconclusive")
     return (

@@ -11,6 +11,7 @@ from meshkit_chaos.dashboard.monitoring.badges import render_module_badge, rende
 from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import Latest, load_latest_results
 from meshkit_chaos.dashboard.monitoring.prometheus_exposition import MetricValues, render_exposition
 from meshkit_chaos.dashboard.release_readiness.page import load_readiness
+from meshkit_chaos.dashboard.release_readiness.readiness_table import Readiness
 from meshkit_chaos.dashboard.shared.page_url_paths import decode_name, encode_name, resolve_name
 
 
@@ -51,17 +52,13 @@ class StatusFeeds:
         if not dot or extension != "svg" or not name:
             return None
         match folder:
-            case "":
-                return (
-                    render_release_badge(load_readiness(self._sources), gate_closed=self._is_gate_closed())
-                    if name == "release"
-                    else None
-                )
+            case "" if name == "release":
+                ready = load_readiness(self._sources)
+                return render_release_badge(ready, gate_problem=self._describe_closed_gate(ready))
             case "release":
                 ready = load_readiness(self._sources)
-                return render_release_badge(
-                    ready, resolve_name(name, (release for release, _ in ready.releases)), gate_closed=self._is_gate_closed()
-                )
+                wanted = resolve_name(name, (release for release, _ in ready.releases))
+                return render_release_badge(ready, wanted, gate_problem=self._describe_closed_gate(ready))
             case "module":
                 ready = load_readiness(self._sources)
                 return render_module_badge(ready, resolve_name(name, (row.module for row in ready.rows)))
@@ -70,10 +67,13 @@ class StatusFeeds:
             case _:
                 return None
 
-    def _is_gate_closed(self) -> bool:
-        """Return whether the gate is closed. If there is a policy, the gate is closed until a decision opens it."""
+    def _describe_closed_gate(self, ready: Readiness) -> str:
+        """Return the badge message for a closed gate, or "". With a policy, the gate is closed until a decision opens it."""
         decision = self._sources.decision()
-        return self._sources.settings.policy is not None and (decision is None or not decision.open)
+        if self._sources.settings.policy is None or (decision is not None and decision.open):
+            return ""
+        is_other_build = decision is not None and ready.is_other_build(decision.subject)
+        return "the gate blocks another build" if is_other_build else "the gate is not open"
 
     def _render_scenario_badge(self, name: str) -> str:
         """Render the SVG status badge for the newest result of the scenario ``name``."""
@@ -83,10 +83,10 @@ class StatusFeeds:
     def render_all_badges(self) -> Iterator[tuple[str, str]]:
         """Yield the path and SVG text of every badge, for a static export."""
         ready, now, max_age = load_readiness(self._sources), self._sources.clock.wall_ns(), self._sources.max_age()
-        closed = self._is_gate_closed()
-        yield "badge/release.svg", render_release_badge(ready, gate_closed=closed)
+        problem = self._describe_closed_gate(ready)
+        yield "badge/release.svg", render_release_badge(ready, gate_problem=problem)
         for release, _ in ready.releases:
-            yield f"badge/release/{encode_name(release)}.svg", render_release_badge(ready, release, gate_closed=closed)
+            yield f"badge/release/{encode_name(release)}.svg", render_release_badge(ready, release, gate_problem=problem)
         for row in ready.rows:
             yield f"badge/module/{encode_name(row.module)}.svg", render_module_badge(ready, row.module)
         for result in self.latest_results():

@@ -28,6 +28,7 @@ from meshkit_chaos.gate.scenario_filter_by_branch import BranchScenarioLookup
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.scenario_renames import without_renames
 from meshkit_chaos.report.gate_wording import format_headline
+from meshkit_chaos.trends.display_formats import short_build_name
 from meshkit_chaos.trends.release_grouping import OTHER, group_releases, make_branch_ranker, select_recent_invocations
 from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS, FailureExplanation, explain_failure
 
@@ -70,6 +71,8 @@ def render_readiness_page(sources: DataSources, page_path: str, parameters: Mapp
         unclean=build_environment_warnings(sources.environments(), page_path=page_path),
         views=[(page_url_paths.relative(path, page_path=page_path), key, path == page_path) for path, key in available.items()],
         gate=format_headline(decision) if decision is not None else "",
+        gate_build=short_build_name(decision.subject) if decision is not None else "",
+        other_build=decision is not None and ready.is_other_build(decision.subject),
         gate_open=decision is not None and decision.open,
         not_open=sources.settings.policy is not None and (decision is None or not decision.open),
         deciding=not snapshot.current,

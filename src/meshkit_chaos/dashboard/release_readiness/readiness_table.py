@@ -138,6 +138,10 @@ class Readiness(Struct, frozen=True, kw_only=True):
         """Whether the newest release is ready: nothing blocks it, and the nightly runs of its branch are not flaky."""
         return self.good and not self.summaries[0].nights.unsteady
 
+    def is_other_build(self, subject: Mapping[str, str]) -> bool:
+        """Return whether the labels of a build put it outside the newest release, as for a commit without a version."""
+        return bool(self.releases) and subject.get(self.key) != self.releases[0][0]
+
     @property
     def listed(self) -> int:
         """The maximum number of scenarios that each cell of the readiness table lists, so that the page stays small."""
