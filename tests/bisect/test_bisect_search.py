@@ -58,6 +58,7 @@ def test_an_unfinished_search_lists_its_main_suspect_first() -> None:
     search, _ = run_search(make_commit_range(30), simulate_failure_from(17))
     state = SearchState(outcome="unfinished", suspects=Suspects(0xFF << 10, 0.95), likeliest=Suspects(1 << 17, 0.85))
     assert f"8 commits: {search.history.commits[17].short}, " in describe_outcome(search, state)
+    assert describe_outcome(search, state).endswith("(95 % likely to include the cause)")
 
 
 def test_an_unfinished_search_reports_that_only_the_confirmation_remains() -> None:

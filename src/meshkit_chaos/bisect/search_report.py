@@ -50,7 +50,8 @@ def describe_outcome(search: CulpritSearch, state: SearchState) -> str:
             suspects = _describe_commits(search, commits, first=state.likeliest.commits if state.likeliest else 0)
             if state.likeliest is not None and state.likeliest.certainty >= search.settings.certainty:
                 return f"The search is not finished: it points to {suspects} {certain}, but has not confirmed that yet"
-            return f"The search is not finished. Remaining suspects: {suspects} {certain}"
+            chance = format_certainty(state.suspects.certainty)
+            return f"The search is not finished. Remaining suspects: {suspects} ({chance} likely to include the cause)"
         case _:
             assert_never(state.outcome)
 
