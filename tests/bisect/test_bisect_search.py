@@ -61,6 +61,15 @@ def test_an_unfinished_search_lists_its_main_suspect_first() -> None:
     assert describe_outcome(search, state).endswith("(95 % likely to include the cause)")
 
 
+def test_an_unfinished_search_does_not_repeat_its_suspects() -> None:
+    """The note on the most likely commits appears only if it narrows down the list."""
+    search, _ = run_search(make_commit_range(30), simulate_failure_from(17))
+    both = Suspects(0b11 << 17, 0.56)
+    for likeliest, is_noted in ((both, False), (Suspects(1 << 17, 0.5), True)):
+        notes = collect_search_notes(search, SearchState(outcome="unfinished", suspects=both, likeliest=likeliest))
+        assert any(one.startswith("Most likely so far") for one in notes) == is_noted
+
+
 def test_an_unfinished_search_reports_that_only_the_confirmation_remains() -> None:
     """Its certainty is already high enough, so "not finished" alone would puzzle the reader."""
     search, _ = run_search(make_commit_range(30), simulate_failure_from(17))

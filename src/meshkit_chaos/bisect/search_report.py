@@ -61,7 +61,7 @@ def collect_search_notes(search: CulpritSearch, state: SearchState) -> Iterator[
     commits = search.history.commits
     if state.outcome == "found" and state.suspects is not None:
         yield from _culprit_notes(search, state.suspects.commits.bit_length() - 1)
-    if state.likeliest is not None and state.likeliest.certainty >= _MIN_CERTAINTY_SHOWN:
+    if state.likeliest is not None and state.likeliest != state.suspects and state.likeliest.certainty >= _MIN_CERTAINTY_SHOWN:
         yield (
             f"Most likely so far: {_describe_commits(search, state.likeliest.commits)} "
             f"({format_certainty(state.likeliest.certainty)})."
