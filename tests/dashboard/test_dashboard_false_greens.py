@@ -19,7 +19,7 @@ from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.history.data_model import PastScenario, RunContext
+from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, VerdictName
 
@@ -378,27 +378,3 @@ def test_a_long_module_name_has_a_badge_of_its_own(module: str) -> None:
     for path, text in badges.items():
         assert len(path.rpartition("/")[2].encode()) <= 255
         assert StatusFeeds(made).render_badge_at(path.removeprefix("badge/")) == text
-
-
-@pytest.mark.parametrize("labels", [{}, {"branch": "main"}, {"branch": "main", "version": "1.5.0"}])
-@pytest.mark.parametrize("verdict", ["pass", "fail"])
-def test_the_gate_line_names_the_build_that_it_is_about(labels, verdict) -> None:
-    """The gate evaluates the newest build, which need not belong to the release in the headline."""
-    release = make_result("pass", hours=3, subject={"commit": "c0ffee", "version": "1.4.2"}, modules=("m",))
-    newest = make_result(verdict, hours=1, subject={"commit": "002471e"} | labels, modules=("m",))
-    made = make_sources(release, newest, rules=make_policy())
-    shown, badge = render_page_text(made, page_url_paths.READINESS), render_badge_label(made, "release.svg")
-    is_other_build = "version" not in labels
-    assert f"Gate for build 002471e{', which is not labelled 1.4.2' if is_other_build else ''} " in shown
-    assert ("the gate is closed for another build." in shown) == (is_other_build and verdict == "fail")
-    assert (badge == "1.4.2: ? the gate blocks another build") == (is_other_build and verdict == "fail")
-
-
-@pytest.mark.parametrize("match", ["commit", "digest"])
-def test_the_gate_decision_is_not_about_an_experiment(match) -> None:
-    """A passing run with an uncommitted fix does not replace the failed build in the dashboard's decision."""
-    fixed = (make_run("pass", binaries={"node-1": "bbb"}),)
-    experiment = make_result("pass", hours=1, commit="002471e", runs=fixed, context=RunContext(edited=("store.py",)))
-    decision = make_sources(make_result("fail"), experiment, rules=structs.replace(make_policy(), match=match)).decision()
-    assert decision is not None
-    assert (decision.subject["commit"], decision.open) == ("c0ffee", False)

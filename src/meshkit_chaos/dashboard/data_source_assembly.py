@@ -55,6 +55,7 @@ def build_sources(
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
     gate_log = GateLog(log) if log is not None else None
     clock = SystemClock()
+    newest_gate = BackgroundGate(history.database.state, clock) if served else GateDecider()
     return DataSources(
         reader=RenamingReader(
             CachedReader(DatabaseOverview(history.database), history.database.state, partial(changed_since, history.database))
@@ -62,7 +63,8 @@ def build_sources(
         settings=DashboardSettings(project=project, policy=rules, compare=compare, served=served, files=files),
         clock=clock,
         is_ancestor=lru_cache(maxsize=8192)(_is_ancestor),
-        gate=BackgroundGate(history.database.state, clock) if served else GateDecider(),
+        gate=newest_gate,
+        release_gate=BackgroundGate(history.database.state, clock, traffic=newest_gate.traffic) if served else GateDecider(),
         evidence=serialize_evidence_access(lambda invocation: open_stored_results(history.database, history.store, invocation)),
         logs=lambda invocation: read_logs(history.database, history.store, invocation),
         deliveries=Outbox(history.database).newest,

@@ -126,7 +126,8 @@ class DataSources:
     """The data sources from which dashboard pages are built, with the queries that several pages share.
 
     ``in_progress`` returns the runs in progress, or is None if they are not followed. ``deliveries`` returns the newest
-    deliveries, up to a count. ``gate`` provides the gate's decision, and ``is_ancestor`` the order of commits.
+    deliveries, up to a count. ``gate`` provides the gate's decision on the newest build, and ``release_gate`` the one on the
+    newest release if that is another build. ``is_ancestor`` provides the order of commits.
     """
 
     reader: OverviewReader
@@ -138,6 +139,7 @@ class DataSources:
     in_progress: Callable[[], tuple[RunInProgress, ...]] | None = None
     deliveries: Callable[[int], tuple[Delivery, ...]] = no_deliveries
     gate: GateDecider = field(default_factory=GateDecider)
+    release_gate: GateDecider = field(default_factory=GateDecider)
     is_ancestor: AncestryCheck = unknown_ancestry
 
     def page(self, template: str, *, page_path: str, title: str, **values: object) -> str:
@@ -234,29 +236,46 @@ class DataSources:
         effective = overrides or self.gate_files.overrides()
         return self.gate.answer(effective, lambda: self._compute_decision(effective))
 
-    def _compute_decision(self, overrides: Overrides) -> Decision | None:
-        """Compute the gate's decision on the newest build of the most important branch, ignoring developers' experiments.
+    def release_decision(self, invocations: Sequence[PastInvocation], of_newest: DecisionSnapshot) -> DecisionSnapshot:
+        """Return the gate's decision on the build of a release, given its invocations and the decision on the newest build.
 
-        Return None if there is no policy, no invocation, or no way to identify the build.
+        They are different builds if only some commits have a version, for example.
         """
-        now = self.clock.wall_ns()
-        policy, recorded = self.settings.policy, without_renames(self.reader)
-        newest = recorded.newest(SEARCHED_INVOCATIONS)
-        if policy is None or not newest:
-            return None
-        rank = make_branch_ranker(policy)
-        recent = select_recent_invocations(newest, newest=RECENT_INVOCATIONS, rank=rank)
-        cells = recorded.cells([one.invocation for one in recent])
+        if not invocations or not of_newest.current or self.settings.policy is None:
+            return of_newest
+        leading = find_leading_invocation(self._without_experiments(invocations), make_branch_ranker(self.settings.policy))
+        if of_newest.decision is not None and leading.subject.items() <= of_newest.decision.subject.items():
+            return of_newest
+        overrides, gate = self.gate_files.overrides(), self.release_gate
+        return gate.answer((overrides, leading.invocation), lambda: self._decide(leading, overrides, gate))
+
+    def _without_experiments(self, invocations: Sequence[PastInvocation]) -> Sequence[PastInvocation]:
+        """Remove the invocations that have only results of uncommitted work, unless there are no others."""
+        cells = without_renames(self.reader).cells([one.invocation for one in invocations])
         experiments = {one.invocation for one in cells} - {one.invocation for one in cells if not one.is_experiment}
-        committed = [one for one in recent if one.invocation not in experiments]
-        leading = find_leading_invocation(in_commit_order(committed or recent, self.is_ancestor), rank)
+        return [one for one in invocations if one.invocation not in experiments] or invocations
+
+    def _compute_decision(self, overrides: Overrides) -> Decision | None:
+        """Compute the gate's decision on the newest build of the most important branch, or None if there is no build."""
+        newest = without_renames(self.reader).newest(SEARCHED_INVOCATIONS)
+        if self.settings.policy is None or not newest:
+            return None
+        rank = make_branch_ranker(self.settings.policy)
+        recent = self._without_experiments(select_recent_invocations(newest, newest=RECENT_INVOCATIONS, rank=rank))
+        return self._decide(find_leading_invocation(in_commit_order(recent, self.is_ancestor), rank), overrides, self.gate)
+
+    def _decide(self, leading: PastInvocation, overrides: Overrides, gate: GateDecider) -> Decision | None:
+        """Compute the gate's decision on an invocation's build, or None if there is no policy or the build is unidentified."""
+        now, policy, recorded = self.clock.wall_ns(), self.settings.policy, without_renames(self.reader)
+        if policy is None:
+            return None
         found = recorded.invocation(leading.invocation)
         runs = [run for one in (found[1] if found else ()) for run in one.runs]
         members = {member: digest for run in runs for member, digest in run.binaries.items()}
         subject = Subject(pairs=leading.subject, members=members if policy.match == "digest" else {})
         if not subject.known(policy.match):
             return None
-        return self.gate_files.decide(self.gate.wrap_reader(recorded), policy, subject, now, overrides)
+        return self.gate_files.decide(gate.wrap_reader(recorded), policy, subject, now, overrides)
 
 
 @lru_cache(maxsize=1)

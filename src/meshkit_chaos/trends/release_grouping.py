@@ -11,8 +11,9 @@ from collections.abc import Callable, Iterable, Sequence
 from fnmatch import fnmatchcase
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
+from meshkit_chaos.gate.candidate_build_matching import is_same_commit
 from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.policy_data_model import DEFAULT_PROTECTED_BRANCHES, Policy
 from meshkit_chaos.history.data_model import PastInvocation
@@ -100,6 +101,28 @@ def group_releases(
     ordered.sort(key=lambda one: (one.name != first, rank(one.branch) == OTHER))
     protected_count = sum(rank(one.branch) != OTHER for one in ordered) if key == "branch" else 0
     return tuple(ordered[: max(limit, min(protected_count, MAX_BRANCH_COLUMNS))])
+
+
+def with_runs_of_its_commit(
+    release: Release, invocations: Iterable[PastInvocation], *, key: str, rank: BranchRanker
+) -> Release:
+    """Add to a release the other invocations of its newest commit that failed, or that have no ``key`` label.
+
+    A commit is often tested before it gets its version, and a new label does not clear a failure.
+    """
+    commit = release.invocations[0].subject.get("commit", "")
+
+    def belongs(one: PastInvocation) -> bool:
+        is_unlabelled = key not in one.subject and (rank(_branch_of(one)) != OTHER or not _branch_of(one))
+        return is_same_commit(one.subject.get("commit", ""), commit) and (one.verdict == "fail" or is_unlabelled)
+
+    own = {one.invocation for one in release.invocations}
+    added = [one for one in invocations if one.invocation not in own and belongs(one)]
+    if not added:
+        return release
+    of_commit = [one for one in release.invocations if is_same_commit(one.subject.get("commit", ""), commit)]
+    newest = sorted((*of_commit, *added), key=lambda one: one.at, reverse=True)
+    return structs.replace(release, invocations=(*newest, *(one for one in release.invocations if one not in of_commit)))
 
 
 def _drop_unprotected(invocations: list[PastInvocation], rank: BranchRanker) -> list[PastInvocation]:

@@ -48,6 +48,8 @@ def render_scenario_badge(result: Latest | None, *, name: str, now: int, max_age
         return render_badge(result.scenario, "missing", "not-run")
     if result.verdict == "pass" and (result.at is None or not -CLOCK_TOLERANCE.ns <= now - result.at <= max_age.ns):
         return render_badge(result.scenario, f"stale, passed {format_day(result.at or 0)}", "inconclusive")
+    if result.verdict == "pass" and result.failed_on_commit:
+        return render_badge(result.scenario, "passed, but also failed on this commit", "inconclusive")
     return render_badge(result.scenario, VERDICT_LABELS[result.verdict].lower() + _time_suffix(result), result.verdict)
 
 
@@ -74,10 +76,10 @@ def _status_label(cell: ReadinessCell) -> str:
     return STATUS_LABELS[cell.status].lower()
 
 
-def render_release_badge(readiness: Readiness, release: str = "", *, gate_problem: str = "") -> str:
+def render_release_badge(readiness: Readiness, release: str = "", *, gate_closed: bool = False) -> str:
     """Render an SVG badge that shows whether a release, by default the newest, is ready.
 
-    ``gate_problem`` is the message for the newest release if the gate is not open.
+    ``gate_closed`` is true if the gate blocks the newest release.
     """
     names = [name for name, _ in readiness.releases]
     wanted = release or (names[0] if names else "")
@@ -88,8 +90,8 @@ def render_release_badge(readiness: Readiness, release: str = "", *, gate_proble
         return render_badge(wanted, f"{format_count(summary.bad, 'scenario')} not passing", "fail")
     if untested := len(readiness.untested) + len(readiness.watched):
         return render_badge(wanted, f"{format_count(untested, 'module')} untested", "not-run")
-    if gate_problem and wanted == names[0]:
-        return render_badge(wanted, gate_problem, "inconclusive")
+    if gate_closed and wanted == names[0]:
+        return render_badge(wanted, "the gate is not open", "inconclusive")
     if summary.nights.unsteady:
         return render_badge(wanted, summary.words, "inconclusive")
     return (

@@ -11,6 +11,7 @@ from typing import Literal
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.shared.side_runs import AncestryCheck, committed_results, split_off_late_runs
+from meshkit_chaos.gate.candidate_build_matching import is_same_commit
 from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastObjective, PastScenario, ResultQuery
 from meshkit_chaos.history.overview_table_cells import slowness_key
 from meshkit_chaos.history.result_grouping_by_cluster import deciding_result, with_failing_cluster
@@ -37,7 +38,7 @@ class Latest(Struct, frozen=True, kw_only=True):
     """The current status of one scenario.
 
     ``at`` is the start time of its newest valid result, and ``passed`` that of its newest pass. Each is None if there is no
-    such result.
+    such result. ``failed_on_commit`` is true if a recent result of the same commit is a failure, which a pass does not clear.
     """
 
     scenario: str
@@ -51,6 +52,7 @@ class Latest(Struct, frozen=True, kw_only=True):
     passed: int | None = None
     flaky: bool = False
     took: tuple[Took, ...] = ()
+    failed_on_commit: bool = False
 
 
 def load_latest_results(
@@ -71,12 +73,20 @@ def load_latest_results(
     announced: dict[str, int] = {}
     for past in invocations:
         announced |= {name: past.at for name in past.announced if name not in announced}
-    with_result = {(cell.invocation, cell.scenario) for cell in reader.cells([one.invocation for one in invocations])}
+    commits = {one.invocation: one.subject.get("commit", "") for one in invocations}
+    cells = reader.cells(list(commits))
+    with_result = {(cell.invocation, cell.scenario) for cell in cells}
+    failed = {
+        cell.scenario
+        for cell in cells
+        if cell.verdict == "fail" and cell.counts and not cell.is_experiment and (standing := deciding.get(cell.scenario))
+        if is_same_commit(commits[cell.invocation], standing.subject.get("commit", ""))
+    }
     newest = {(past.invocation, name) for past in invocations for name in past.announced if past.at == announced[name]}
     lost = {name for _, name in newest - with_result}
     known = {one.scenario: one for one in reader.known()}
     return tuple(
-        _build_status(name, known.get(name), deciding.get(name), passed.get(name), lost=name in lost)
+        _build_status(name, known.get(name), deciding.get(name), passed.get(name), lost=name in lost, failed=name in failed)
         for name in sorted({*known, *announced})
     )
 
@@ -93,7 +103,7 @@ def _time_of_last_pass(reader: OverviewReader, newest_pass: PastScenario, is_anc
 
 
 def _build_status(
-    name: str, latest: PastScenario | None, result: PastScenario | None, passed_at: int | None, *, lost: bool
+    name: str, latest: PastScenario | None, result: PastScenario | None, passed_at: int | None, *, lost: bool, failed: bool
 ) -> Latest:
     """Build the current status of one scenario from the ``result`` that determines it and the time of its last pass.
 
@@ -113,6 +123,7 @@ def _build_status(
         passed=passed_at,
         flaky=result.flaky if result else False,
         took=_slowest_times(result) if result and not lost else (),
+        failed_on_commit=failed,
     )
 
 

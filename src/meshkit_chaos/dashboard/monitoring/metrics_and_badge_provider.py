@@ -54,11 +54,14 @@ class StatusFeeds:
         match folder:
             case "" if name == "release":
                 ready = load_readiness(self._sources)
-                return render_release_badge(ready, gate_problem=self._describe_closed_gate(ready))
+                return render_release_badge(ready, gate_closed=self._is_gate_closed(ready))
             case "release":
                 ready = load_readiness(self._sources)
-                wanted = resolve_name(name, (release for release, _ in ready.releases))
-                return render_release_badge(ready, wanted, gate_problem=self._describe_closed_gate(ready))
+                return render_release_badge(
+                    ready,
+                    resolve_name(name, (release for release, _ in ready.releases)),
+                    gate_closed=self._is_gate_closed(ready),
+                )
             case "module":
                 ready = load_readiness(self._sources)
                 return render_module_badge(ready, resolve_name(name, (row.module for row in ready.rows)))
@@ -67,13 +70,11 @@ class StatusFeeds:
             case _:
                 return None
 
-    def _describe_closed_gate(self, ready: Readiness) -> str:
-        """Return the badge message for a closed gate, or "". With a policy, the gate is closed until a decision opens it."""
-        decision = self._sources.decision()
-        if self._sources.settings.policy is None or (decision is not None and decision.open):
-            return ""
-        is_other_build = decision is not None and ready.is_other_build(decision.subject)
-        return "the gate blocks another build" if is_other_build else "the gate is not open"
+    def _is_gate_closed(self, ready: Readiness) -> bool:
+        """Return whether the gate is closed for the newest release. With a policy, it is closed until a decision opens it."""
+        snapshot = self._sources.release_decision(ready.labelled, self._sources.decision_snapshot())
+        decision = snapshot.decision if snapshot.current else None
+        return self._sources.settings.policy is not None and (decision is None or not decision.open)
 
     def _render_scenario_badge(self, name: str) -> str:
         """Render the SVG status badge for the newest result of the scenario ``name``."""
@@ -83,10 +84,10 @@ class StatusFeeds:
     def render_all_badges(self) -> Iterator[tuple[str, str]]:
         """Yield the path and SVG text of every badge, for a static export."""
         ready, now, max_age = load_readiness(self._sources), self._sources.clock.wall_ns(), self._sources.max_age()
-        problem = self._describe_closed_gate(ready)
-        yield "badge/release.svg", render_release_badge(ready, gate_problem=problem)
+        closed = self._is_gate_closed(ready)
+        yield "badge/release.svg", render_release_badge(ready, gate_closed=closed)
         for release, _ in ready.releases:
-            yield f"badge/release/{encode_name(release)}.svg", render_release_badge(ready, release, gate_problem=problem)
+            yield f"badge/release/{encode_name(release)}.svg", render_release_badge(ready, release, gate_closed=closed)
         for row in ready.rows:
             yield f"badge/module/{encode_name(row.module)}.svg", render_module_badge(ready, row.module)
         for result in self.latest_results():

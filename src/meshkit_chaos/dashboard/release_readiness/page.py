@@ -23,13 +23,20 @@ from meshkit_chaos.dashboard.release_readiness.readiness_table import (
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.dirty_environment_warnings import build_environment_warnings
 from meshkit_chaos.dashboard.shared.side_runs import committed_results, in_commit_order
+from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.scenario_filter_by_branch import BranchScenarioLookup
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.scenario_renames import without_renames
 from meshkit_chaos.report.gate_wording import format_headline
 from meshkit_chaos.trends.display_formats import short_build_name
-from meshkit_chaos.trends.release_grouping import OTHER, group_releases, make_branch_ranker, select_recent_invocations
+from meshkit_chaos.trends.release_grouping import (
+    OTHER,
+    group_releases,
+    make_branch_ranker,
+    select_recent_invocations,
+    with_runs_of_its_commit,
+)
 from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS, FailureExplanation, explain_failure
 
 READINESS_VIEWS: Final = {page_url_paths.BY_VERSION: "version", page_url_paths.BY_BRANCH: "branch"}
@@ -55,9 +62,10 @@ def render_readiness_page(sources: DataSources, page_path: str, parameters: Mapp
     }
     if page_path not in available:
         return None
-    snapshot = sources.decision_snapshot()
-    decision = snapshot.decision if snapshot.current else None
     ready = load_readiness(sources, page_path, by=available[page_path])
+    of_newest = sources.decision_snapshot()
+    snapshot = sources.release_decision(ready.labelled, of_newest)
+    decision = snapshot.decision if snapshot.current else None
     return sources.page(
         "readiness.html.j2",
         page_path=page_path,
@@ -72,7 +80,7 @@ def render_readiness_page(sources: DataSources, page_path: str, parameters: Mapp
         views=[(page_url_paths.relative(path, page_path=page_path), key, path == page_path) for path, key in available.items()],
         gate=format_headline(decision) if decision is not None else "",
         gate_build=short_build_name(decision.subject) if decision is not None else "",
-        other_build=decision is not None and ready.is_other_build(decision.subject),
+        newest_gate=_describe_newest_build(of_newest.decision, decision),
         gate_open=decision is not None and decision.open,
         not_open=sources.settings.policy is not None and (decision is None or not decision.open),
         deciding=not snapshot.current,
@@ -85,6 +93,14 @@ def render_readiness_page(sources: DataSources, page_path: str, parameters: Mapp
         status_meanings=STATUS_MEANINGS,
         worst_first=WORST_FIRST,
     )
+
+
+def _describe_newest_build(of_newest: Decision | None, of_release: Decision | None) -> str:
+    """Return a sentence on the gate's decision for the newest build, or "" if that is the release's build."""
+    if of_newest is None or of_release is None or short_build_name(of_newest.subject) == short_build_name(of_release.subject):
+        return ""
+    state = "open" if of_newest.open else "closed"
+    return f"For the newest build, {short_build_name(of_newest.subject)}, the gate is {state}."
 
 
 def _summarize_protected_branches(sources: DataSources, page_path: str) -> tuple[ReleaseSummary, ...]:
@@ -131,14 +147,16 @@ def load_readiness(sources: DataSources, page_path: str = page_url_paths.READINE
     """
     policy = sources.settings.policy
     rank = make_branch_ranker(policy)
-    newest = select_recent_invocations(sources.reader.newest(SEARCHED_INVOCATIONS), newest=RECENT_INVOCATIONS, rank=rank)
+    searched = sources.reader.newest(SEARCHED_INVOCATIONS)
+    newest = select_recent_invocations(searched, newest=RECENT_INVOCATIONS, rank=rank)
     key = by or sources.release_key(newest)
-    selected = group_releases(in_commit_order(newest, sources.is_ancestor), key=key, rank=rank)
+    labelled = group_releases(in_commit_order(newest, sources.is_ancestor), key=key, rank=rank)
+    selected = [with_runs_of_its_commit(one, searched, key=key, rank=rank) for one in labelled]
     definitions = BranchScenarioLookup(without_renames(sources.reader), sources.gate_files.forms())
     return build_readiness(
         key,
         selected,
-        sources.reader.cells([one.invocation for release in selected for one in release.invocations]),
+        sources.reader.cells(list(dict.fromkeys(one.invocation for release in selected for one in release.invocations))),
         sources.reader.known(),
         now=sources.clock.wall_ns(),
         max_age=sources.max_age(),

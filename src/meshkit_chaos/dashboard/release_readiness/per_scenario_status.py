@@ -18,6 +18,7 @@ from meshkit_chaos.dashboard.release_readiness.branch_flakiness import passes_ma
 from meshkit_chaos.dashboard.release_readiness.median_recovery_comparison import MedianTimes, compare_median_times
 from meshkit_chaos.dashboard.release_readiness.overridden_failures import NO_WAIVERS, Waiver, Waivers
 from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.gate.candidate_build_matching import is_same_commit
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, cluster_series
@@ -266,7 +267,8 @@ class StatusEvaluator:
     def _is_same_build(self, cell: ResultCell, newest: ResultCell) -> bool:
         """Return whether two results tested the same build. Only a pass of another build makes up for a failure."""
         subject, newest_subject = self._subjects.get(cell.invocation, {}), self._subjects.get(newest.invocation, {})
-        return subject.get("commit", cell.invocation) == newest_subject.get("commit", newest.invocation)
+        commit, newest_commit = subject.get("commit", cell.invocation), newest_subject.get("commit", newest.invocation)
+        return commit == newest_commit or is_same_commit(commit, newest_commit)
 
     def _find_waiver(self, column: int, scenario: str, results: Sequence[ResultCell], reason: StatusReason) -> Waiver | None:
         """Return the override with which the release gate accepted this scenario's failure in this build, or None.

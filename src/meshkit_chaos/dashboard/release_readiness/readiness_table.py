@@ -115,7 +115,8 @@ class Readiness(Struct, frozen=True, kw_only=True):
     release, and ``summaries`` its summary.
 
     The first release is the newest one on the protected branch. ``blocking``, ``waived``, ``untested`` (modules without a
-    scenario) and ``watched`` (modules never tested with a fault) all refer to that release.
+    scenario), ``watched`` (modules never tested with a fault) and ``labelled`` (the invocations that bear its label) all
+    refer to that release.
     """
 
     key: str
@@ -127,6 +128,7 @@ class Readiness(Struct, frozen=True, kw_only=True):
     sentence: str
     summaries: tuple[ReleaseSummary, ...] = ()
     watched: tuple[str, ...] = ()
+    labelled: tuple[PastInvocation, ...] = ()
 
     @property
     def good(self) -> bool:
@@ -137,10 +139,6 @@ class Readiness(Struct, frozen=True, kw_only=True):
     def ready(self) -> bool:
         """Whether the newest release is ready: nothing blocks it, and the nightly runs of its branch are not flaky."""
         return self.good and not self.summaries[0].nights.unsteady
-
-    def is_other_build(self, subject: Mapping[str, str]) -> bool:
-        """Return whether the labels of a build put it outside the newest release, as for a commit without a version."""
-        return bool(self.releases) and subject.get(self.key) != self.releases[0][0]
 
     @property
     def listed(self) -> int:
@@ -253,6 +251,7 @@ def _summarize_table(
         sentence=_describe_readiness(summaries, rows, untested=len(untested), watched=len(watched)),
         summaries=summaries,
         watched=watched,
+        labelled=tuple(one for first in releases[:1] for one in first.invocations if one.subject.get(key) == first.name),
     )
 
 
@@ -343,7 +342,7 @@ def _find_unmerged_scenarios(
 
 def _branch_invocations(releases: Sequence[Release], release: Release) -> list[PastInvocation]:
     """Return all invocations on the branch that built a release, up to the newest invocation of that release."""
-    invocations = (one for other in releases for one in other.invocations)
+    invocations = {one.invocation: one for other in releases for one in other.invocations}.values()
     return [one for one in invocations if branch_of(one.subject) == release.branch and one.at <= release.at]
 
 
