@@ -15,6 +15,7 @@ from msgspec import UNSET, structs
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.judge.abort_and_crash_findings import judge_deaths, judge_outcome, judge_problems, judge_steps, outcome_of
 from meshkit_chaos.judge.failed_starts import judge_failed_starts
+from meshkit_chaos.judge.failures_before_invalid_faults import keep_earlier_failures
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID, is_fault_free, judge_control_run, judge_fault_free_run
 from meshkit_chaos.judge.final_environment_state import determine_environment_state, judge_environment
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID, excuse_shortages, judge_machine_resources
@@ -50,7 +51,8 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
     recorded = started.plan.scenario
     chosen = scenario or recorded
     versions = record.last(ev.VersionsIdentified)
-    findings = _add_machine_finding(record, _collect_findings(record, chosen))
+    evaluate = partial(_collect_findings, scenario=chosen)
+    findings = _add_machine_finding(record, keep_earlier_failures(record, tuple(evaluate(record)), evaluate))
     return Verdict(
         run=started.run,
         scenario=chosen.id,
