@@ -17,7 +17,8 @@ SCENARIOS = """
       - {fault: packet-loss, id: lossy, target: {names: [etcd-2]}, with: {loss: 40%, burst: 2}, hold: 1s}
       - {fault: corruption, id: spoilt, target: {names: [etcd-2]}, with: {share: 40%}, hold: 1s}
       - {fault: duplication, id: twice, target: {names: [etcd-2]}, with: {share: 40%}, hold: 600ms}
-      - {fault: reordering, id: mixed, target: {names: [etcd-2]}, with: {share: 40%, delay: 5ms}, hold: 600ms}
+      # A packet can only overtake one that is still held, so the delay spans several heartbeats.
+      - {fault: reordering, id: mixed, target: {names: [etcd-2]}, with: {share: 40%, delay: 50ms}, hold: 1s}
       - {fault: bandwidth, id: narrow, target: {names: [etcd-2]}, with: {rate: 16kbit}, hold: 1s}
       - {fault: partition, id: one-way, target: {names: [etcd-2]}, with: {way: in}, hold: 600ms}
       - {fault: partition, id: bridged, target: {names: [etcd-2]}, with: {bridges: 1}, hold: 600ms}
