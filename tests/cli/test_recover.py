@@ -162,3 +162,22 @@ def test_a_fault_that_another_machine_holds_is_left_alone(mesh: FileMesh, golden
     assert command("history", "lease", "release", "staging", "--token", "1").code == 0
     assert command("recover", "files").code == 0
     assert mesh.up == ALL_MEMBERS
+
+
+@pytest.mark.parametrize("target", ["chaos-compare", "My_Results", ".", "nested/out"])
+def test_directory_without_runs_is_not_taken_for_an_environment(mesh: FileMesh, monkeypatch, target: str) -> None:
+    """A command that is killed while it builds leaves a directory without runs. The hint is about that directory."""
+    (mesh.folder / "work" / target).mkdir(parents=True)
+    monkeypatch.chdir(mesh.folder / "work")
+    recovery = command("recover", target)
+    assert recovery.code == 4
+    assert f"{target} has no results" in recovery.err
+    assert "before its first run" in recovery.err
+
+
+def test_environment_is_recovered_beside_a_directory_of_its_name(mesh: FileMesh, monkeypatch) -> None:
+    """A directory without runs does not hide the environment that has the same name."""
+    mesh.crash()
+    (mesh.folder / "files").mkdir()
+    monkeypatch.chdir(mesh.folder)
+    assert (command("recover", "files").code, mesh.up) == (0, ALL_MEMBERS)

@@ -402,15 +402,25 @@ def _find_runs_for_target(target: str | None) -> list[tuple[Path, Path | None]]:
         invocations := sorted([*path.glob(f"*/{LOG}"), *path.glob(f"records/*/{LOG}")])
     ):
         return [(run, None) for log in invocations for run in find_runs_to_recover(log.parent)]
-    if "/" in target:
-        raise UsageError(f"{target} has no results", hint="name the directory that the run got as --out")
-    namesakes = list(find_namesakes(target))
-    if environment_folder(target).is_dir() or namesakes:
-        idle = (name for name in namesakes if not is_held(environment_folder(name), by="`recover`"))
+    if _names_environment(target):
+        idle = (name for name in find_namesakes(target) if not is_held(environment_folder(name), by="`recover`"))
         return [found for name in (target, *idle) for found in _find_unfinished_run(name)]
+    if "/" in target or path.is_dir():
+        raise UsageError(
+            f"{target} has no results",
+            hint="pass the command's --out directory; if the command ended before its first run, there is nothing to roll back",
+        )
     raise UsageError(
         f"{target} is not a run, an invocation or an environment", hint="`meshkit-chaos env status` lists the environments"
     )
+
+
+def _names_environment(target: str) -> bool:
+    """Return whether ``target`` is the id or the name of an environment that is known on this machine."""
+    try:
+        return environment_folder(target).is_dir() or any(find_namesakes(target))
+    except UsageError:  # it is not a valid id
+        return False
 
 
 def _find_runs_for_environment(
