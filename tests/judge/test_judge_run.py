@@ -50,6 +50,25 @@ def test_no_strict_prefix_of_a_passing_journal_passes() -> None:
         assert verdict.outcome == "crashed"
 
 
+@pytest.mark.parametrize(
+    "ending",
+    [
+        (),
+        (ev.WriterChanged(writer="recover", pid=1, cut=0, reason="the runner had ended"),),
+        (ev.WriterChanged(writer="watchdog", pid=1, cut=0, reason="the runner died"),),
+        (ev.RunFinished(outcome="aborted"),),
+    ],
+)
+def test_a_run_that_ends_before_the_effect_is_checked_is_inconclusive(ending) -> None:
+    """Nobody looked for the effect, so its absence does not show that the fault failed."""
+    record = SyntheticRun().record()
+    last = record.first(ev.FaultInjected)[0]
+    tail = [structs.replace(last, seq=last.seq + 1, event=event) for event in ending]
+    verdict = judge(replace(record, entries=(*record.entries[: last.seq + 1], *tail)))
+    assert verdict.verdict == "inconclusive"
+    assert "the run ended before the effect" in get_finding(verdict, f"fault-bit-{last.event.node}").sentence
+
+
 def test_no_event_that_carries_evidence_can_be_missing() -> None:
     """Leaving out any one kind of evidence leaves no pass."""
     for kind in (

@@ -16,6 +16,7 @@ from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.faults.member_impairment_types import NOT_MEASURED
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.indicators.good_bad_state_tracker import drop_lost_points
+from meshkit_chaos.judge.abort_and_crash_findings import outcome_of
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT, format_fault_free_scenario
 from meshkit_chaos.judge.indicator_series import effective_kind, missing_metrics_hint, sampling_interval, series_of, to_readings
 from meshkit_chaos.judge.outside_changes import find_outside_changes
@@ -288,11 +289,13 @@ def _judge_fault_effect(record: Record, node: InjectNode, window: FaultWindow | 
             name, "invalid", f"the fault did not take effect: {node.step.fault} ({node.id}) on {members}", evidence
         )
     unseen = sorted(set(window.members) - {event.member for _, event in observations})
+    if unseen and outcome_of(record) != "completed":
+        sentence = f"the run ended before the effect of {node.step.fault} ({node.id}) on {format_list(unseen)} was checked"
+        return assumption_finding(name, "inconclusive", sentence, evidence)
     if unseen or not window.members:
         detail = format_list(unseen) if unseen else "any member, because it had no targets"
-        why = ", because the run ended before that check" if unseen and record.first(ev.AbortDecided) else ""
         return assumption_finding(
-            name, "invalid", f"no effect of {node.step.fault} ({node.id}) was observed on {detail}{why}", evidence
+            name, "invalid", f"no effect of {node.step.fault} ({node.id}) was observed on {detail}", evidence
         )
     targets = format_list(f"{member}{describe_file_damage(record, window, member)}" for member in window.members)
     return assumption_finding(name, "pass", f"{node.step.fault} ({node.id}) took effect on {targets}", evidence)
