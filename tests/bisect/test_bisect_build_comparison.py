@@ -9,7 +9,7 @@ from made_up_histories import SECOND, make_objective_result, make_trial, simulat
 from msgspec import structs
 
 from meshkit_chaos.bisect.build_comparison_text import summarize_differences
-from meshkit_chaos.bisect.commit_run_results import ObjectiveResult, extract_objective_results
+from meshkit_chaos.bisect.commit_run_results import ObjectiveResult, explain_indirect_failure, extract_objective_results
 from meshkit_chaos.bisect.paired_build_statistics import FALSE_POSITIVE_RATE, BuildDifference, find_differences
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Verdict
 from thoroughness import examples
@@ -83,6 +83,25 @@ def test_slower_matches_scipy_signed_rank_test() -> None:
         base, head = ([int(chance.gauss(mean, 1) * SECOND) for _ in range(12)] for mean in (10, 11))
         found = compare_runs(*([ObjectiveResult(failed=False, lo=time, hi=time) for time in times] for times in (base, head)))
         assert (found.kind == "slower") == (stats.wilcoxon(head, base, alternative="greater").pvalue <= FALSE_POSITIVE_RATE / 4)
+
+
+@pytest.mark.parametrize(
+    ("objective", "others", "cause"),
+    [
+        ("inconclusive", ["verify-up", "start-failed-a"], "start-failed-a"),
+        ("pass", ["verify-up"], "verify-up"),
+        ("fail", ["verify-up"], ""),
+        ("pass", [], ""),
+    ],
+)
+def test_the_cause_is_named_if_the_objective_did_not_fail_itself(objective: str, others: list[str], cause: str) -> None:
+    """A failed start explains more than the missing recovery that follows from it."""
+    findings = (
+        Finding(about="objective", id="leader", verdict=objective, sentence=""),
+        *(Finding(about="outcome", id=name, verdict="fail", sentence=name) for name in others),
+    )
+    run = Verdict(run="", scenario="", title="", verdict="fail", outcome="completed", environment="clean", findings=findings)
+    assert explain_indirect_failure(run) == cause
 
 
 @pytest.mark.parametrize(

@@ -180,6 +180,20 @@ def test_bisect_finds_a_planted_change_without_a_build_step(project: MadeUpRepos
     assert [one["id"] for one in project.result("bisect", *FILE, *ends)["suspects"]] == [planted]
 
 
+@pytest.mark.parametrize("command", [("compare", "HEAD~1", "HEAD", "--runs=1"), ("bisect", "--good=HEAD~1", "--runs=1")])
+def test_result_quotes_the_error_of_a_member_that_cannot_start_again(project: MadeUpRepository, command) -> None:
+    """The objective that carries the failure does not say what went wrong."""
+    scenarios = yaml.safe_load(Path(FILE[1]).read_text())
+    scenarios["scenarios"][0] |= {"rollback": {"within": "1s"}, "objectives": [{"always": "quiet"}]}
+    scenarios["indicators"]["quiet"] = {"probe": {"command": ["true"], "every": "1s"}}
+    project.commit("Check an invariant", {FILE[1]: json.dumps(scenarios)})
+    rules = "import os, sys\nRECOVERS = True\nif os.path.exists(sys.argv[2] + '/started'): sys.exit('unknown record type')\n"
+    project.commit("Reject the old data", {RULES: rules})
+    notes = " ".join(project.result(*command, *FILE, code=2)["notes"])
+    assert "objectives count as failed because of this: node-1 could not start again" in notes
+    assert "unknown record type" in notes
+
+
 def test_bisect_stops_at_a_build_that_never_starts(project: MadeUpRepository) -> None:
     """The result and its page count the runs without a verdict, and give the member's own error."""
     project.commit("Break the import", {RULES: ""})

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final, Literal
 
 from msgspec import Struct, structs
 
+from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
 from meshkit_chaos.judge.verdict_and_finding_types import Measurement, Verdict, VerdictName
+from meshkit_chaos.text_formatting import format_count
 
 TrialPurpose = Literal["reproduce", "search", "confirm", "second step", "compare"]
 MAX_FAILED_STARTS: Final = 5
@@ -52,7 +54,8 @@ class CommitTrial(Struct, frozen=True, kw_only=True):
     """The result of one scenario run against the build of one commit, in a bisect search or a comparison.
 
     ``aim`` holds the run's seed and injection time. ``results`` holds only the objectives that the run decided, and ``problem``
-    explains why any others are missing. ``started`` is false if the build could not be deployed.
+    explains why any others are missing. ``started`` is false if the build could not be deployed. ``cause`` is why the run
+    failed, if an objective counts as failed only because of that.
     """
 
     id: str
@@ -64,6 +67,7 @@ class CommitTrial(Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
     problem: str = ""
     started: bool = True
+    cause: str = ""
 
 
 def extract_objective_results(verdict: Verdict) -> dict[str, ObjectiveResult]:
@@ -105,6 +109,23 @@ def explain_undecided(verdict: Verdict) -> str:
     return min(undecided, key=lambda one: one.about == "objective").sentence if undecided else ""
 
 
+def explain_indirect_failure(verdict: Verdict) -> str:
+    """Return the failure that counts against objectives which did not fail themselves, such as a failed start, if any."""
+    failures = [one for one in verdict.findings if one.verdict == "fail" and not one.informational]
+    blamed = {name for name, outcome in objective_verdicts(verdict).items() if outcome == "fail"}
+    if blamed <= {one.id for one in failures}:
+        return ""
+    causes = (one for one in failures if one.about != "objective")
+    return min(causes, key=lambda one: not one.id.startswith(FAILED_START_PREFIX)).sentence
+
+
+def describe_indirect_failures(trials: Sequence[CommitTrial], *, subject: str) -> Iterator[str]:
+    """Yield a note with the most common cause, if any of these runs failed for a reason other than an objective."""
+    if causes := [trial.cause for trial in trials if trial.cause]:
+        runs = f"{len(causes)} of {format_count(len(trials), 'run')}"
+        yield f"In {runs} of {subject}, objectives count as failed because of this: {_most_common(causes)}"
+
+
 def with_limit(trial: CommitTrial, limit: int) -> CommitTrial:
     """Return the result of a commit's run, evaluated again as if every timed objective had this limit in nanoseconds."""
     results = {
@@ -120,6 +141,11 @@ def never_starts(trials: Sequence[CommitTrial]) -> bool:
 
 
 def most_common_problem(trials: Sequence[CommitTrial]) -> str:
-    """Return the most common reason why these runs have no verdict. Reasons that differ only in numbers and ids are equal."""
-    kinds = [re.sub(r"\b\w*\d[\w.]*", "", trial.problem) for trial in trials]
-    return trials[kinds.index(Counter(kinds).most_common(1)[0][0])].problem if trials else ""
+    """Return the most common reason why these runs have no verdict."""
+    return _most_common([trial.problem for trial in trials]) if trials else ""
+
+
+def _most_common(reasons: Sequence[str]) -> str:
+    """Return the most common reason. Reasons that differ only in numbers and ids are equal."""
+    kinds = [re.sub(r"\b\w*\d[\w.]*", "", reason) for reason in reasons]
+    return reasons[kinds.index(Counter(kinds).most_common(1)[0][0])]

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import floor, inf
 from typing import Final, assert_never
 
-from meshkit_chaos.bisect.commit_run_results import ObjectiveResult, most_common_problem
+from meshkit_chaos.bisect.commit_run_results import ObjectiveResult, describe_indirect_failures, most_common_problem
 from meshkit_chaos.bisect.result_json_types import BisectResult, TriedCommit
 from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchState
 from meshkit_chaos.commit_builds.commit_range import CommitSet, iter_positions
@@ -59,6 +59,7 @@ def describe_outcome(search: CulpritSearch, state: SearchState) -> str:
 def collect_search_notes(search: CulpritSearch, state: SearchState) -> Iterator[str]:
     """Yield notes on a bisect search: merges, reverts, additional regressions, and commits that were skipped."""
     commits = search.history.commits
+    yield from describe_indirect_failures(search.trials, subject="this search")
     if state.outcome == "found" and state.suspects is not None:
         yield from _culprit_notes(search, state.suspects.commits.bit_length() - 1)
     if state.likeliest is not None and state.likeliest != state.suspects and state.likeliest.certainty >= _MIN_CERTAINTY_SHOWN:

@@ -19,6 +19,7 @@ from meshkit_chaos.bisect.commit_run_results import (
     CommitTrial,
     InjectionPoint,
     TrialPurpose,
+    explain_indirect_failure,
     explain_undecided,
     extract_objective_results,
 )
@@ -198,6 +199,7 @@ class CommitRunner:
             seconds=(clock.monotonic_ns() - start_ns) / 1e9,
             problem=one_line(run_target.redactor.text(explain_undecided(verdict))),
             started=not any(one.id == "deployed" and one.verdict == "not-run" for one in verdict.findings),
+            cause=one_line(run_target.redactor.text(explain_indirect_failure(verdict))),
         )
 
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table, select_affected_scenarios
 from meshkit_chaos.bisect.build_comparison_text import format_comparison_markdown, summarize_differences
-from meshkit_chaos.bisect.commit_run_results import InjectionPoint, never_starts
+from meshkit_chaos.bisect.commit_run_results import InjectionPoint, describe_indirect_failures, never_starts
 from meshkit_chaos.bisect.paired_build_statistics import (
     MAX_PAIRS,
     TrialPair,
@@ -167,6 +167,9 @@ def _compare_builds(
     verdict, sentence = summarize_differences(found)
     if untested and verdict == "pass":
         verdict, sentence = "inconclusive", "Inconclusive: only part of the change was compared"
+    for scenario, pairs in trials.items():
+        for index, side in ((1, "head"), (0, "base")):
+            notes += tuple(describe_indirect_failures([pair[index] for pair in pairs], subject=f"{scenario} on the {side}"))
     notes += (stopped,) if stopped else ()
     return CompareResult(
         base=comparison.base, head=comparison.head, verdict=verdict, sentence=sentence, differences=found, notes=notes
