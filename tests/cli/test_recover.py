@@ -134,6 +134,26 @@ def test_changed_binary_needs_accept_option(mesh: FileMesh, golden) -> None:
     assert load_quarantine(environment_folder("files")) is None
 
 
+@pytest.mark.parametrize("then", ["unregistered", "registered again", "marker of an earlier release"])
+def test_an_accepted_run_is_never_rolled_back(mesh: FileMesh, tmp_path: Path, then: str) -> None:
+    """Its journal stays dirty, but the member that the owner has stopped since is left alone."""
+    mesh.write(observe=", binary: {command: [echo, build-2]}")
+    mesh.crash()
+    assert command("recover", "files", "--accept").code == 0
+    if then == "marker of an earlier release":
+        (marker,) = (tmp_path / "state").rglob("accepted-*")
+        marker.rename(environment_folder("files") / marker.name)
+    else:
+        assert command("env", "down", "files").code == 0
+    if then == "registered again":
+        assert command("env", "up", mesh.document, "--allow-commands").code == 0
+    (mesh.folder / "up-a").unlink()
+    recovery = command("recover", mesh.out, "--allow-commands")
+    assert (recovery.code, "nothing to roll back" in recovery.out, mesh.up) == (0, True, ["b", "c"]), recovery
+    again = command("run", "--file", mesh.folder / "scenarios.yaml", "--out", mesh.out, "--allow-commands")
+    assert (again.code, "is not empty" in again.err) == (4, True), again
+
+
 def test_recover_waits_for_active_watchdog(mesh: FileMesh, tmp_path: Path, golden) -> None:
     """Recover does not interfere with a watchdog that is still writing the record, even if the state directory is gone."""
     run = mesh.crash()

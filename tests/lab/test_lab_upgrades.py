@@ -528,6 +528,29 @@ def test_the_first_version_is_restored_after_the_runner_is_killed(place, tmp_pat
     assert len(place.members()) == 2
 
 
+@pytest.mark.parametrize("then", ["removed", *(pytest.param(one, marks=nightly) for one in ("accepted", "redeployed"))])
+def test_a_crashed_run_needs_no_recovery_after_env_down(place, then):
+    """Its faults ended with the members, although its journal does not say so."""
+    start_persistent(place, ONE, {"wait": "30s"})
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    run.reached(ev.RevertDone)
+    for pid in (run.watchdog, run.hang(), run.process.pid):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    run.ended()
+    wait_for(lambda: all(one.is_member for one in place.alive()), within=60, what=place.left)
+    if then == "accepted":
+        assert place.command("recover", "web", "--accept")[0] == 0
+    if then == "redeployed":
+        for member in place.members():
+            os.kill(member.pid, signal.SIGKILL)
+        wait_for(lambda: not place.members(), within=60, what=place.left)
+        assert place.command("env", "up", "web.yaml")[0] == 0
+    assert place.command("env", "down", "web")[0] == 0
+    code, out, err = place.command("recover", str(run.out))
+    assert (code, "nothing to roll back" in out, place.alive()) == (0, True, []), out + err
+
+
 @nightly
 def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(place, tmp_path):
     """Only one member tries the old version. After `--accept`, the new version is the system's own."""

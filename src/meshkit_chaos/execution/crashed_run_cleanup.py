@@ -49,6 +49,7 @@ from meshkit_chaos.run.rollback_after_crash import (
     RecoveryResult,
     is_cleaned_up,
     is_pending_run,
+    is_settled,
     read_events,
     undo_run,
 )
@@ -325,6 +326,8 @@ def _register_from_journal(run: Path, options: RecoverCommandOptions) -> None:
     if started is None or started.deployed or is_cleaned_up(record) or not fault_windows(record):
         return
     folder = environment_folder(started.environment_id)
+    if is_settled(started, folder):
+        return
     if (folder / STATE).exists():
         if options.description is None:
             _require_same_system(started)
@@ -467,6 +470,12 @@ def find_runs_to_recover(out: Path) -> list[Path]:
         if record.started is not None and _can_roll_back(record.started) and not is_cleaned_up(record):
             found.append(journal.parent)
     return found
+
+
+def needs_recovery(out: Path) -> bool:
+    """Return whether a run in a results directory may still have an active fault or a deployment."""
+    starts = (started for run in find_runs_to_recover(out) if (started := read_events(run).started) is not None)
+    return any(one.deployed or not is_settled(one, environment_folder(one.environment_id)) for one in starts)
 
 
 def _can_roll_back(started: ev.RunStarted) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import shutil
 import signal
 from pathlib import Path
@@ -19,7 +20,7 @@ from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageE
 from meshkit_chaos.execution.environment_per_run import grant_commands
 from meshkit_chaos.execution.native_builds import pin_built_binaries
 from meshkit_chaos.execution.persistent_environment_status import locate_members
-from meshkit_chaos.run.rollback_after_crash import mark_recovered
+from meshkit_chaos.run.rollback_after_crash import mark_accepted
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 
@@ -60,7 +61,7 @@ def deploy_persistent(
             if not asyncio.run(_has_running_member(folder)):
                 shutil.rmtree(folder)  # the environment never came up
             raise
-        mark_recovered(folder)  # discard the rollback state of an earlier environment with this id
+        mark_accepted(folder)  # discard the rollback state of an earlier environment with this id
     return members, *locate_members(folder, environment.state)
 
 
@@ -144,5 +145,7 @@ def _remove_environment(environment: StandingEnvironment, folder: Path, environm
         raise EnvironmentDirty(
             f"environment {environment_id}: {'; '.join(leftovers)}", hint="stop the processes listed above, then try again"
         )
+    with contextlib.suppress(OSError):  # a full disk must not prevent the removal
+        mark_accepted(folder)  # the faults of an unfinished run ended with the members
     shutil.rmtree(folder)
     return attached

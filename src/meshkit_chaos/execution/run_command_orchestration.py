@@ -448,9 +448,9 @@ def choose_results_directory(out: Path | None, *, parent: Path = DEFAULT_RESULTS
         raise UsageError(f"{folder} is not a directory", hint="choose a new or empty directory with --out")
     if not folder.exists() or not any(folder.iterdir()):
         return folder
-    from meshkit_chaos.execution.crashed_run_cleanup import find_runs_to_recover  # noqa: PLC0415  # only needed for a non-empty directory
+    from meshkit_chaos.execution.crashed_run_cleanup import needs_recovery  # noqa: PLC0415  # only needed for a non-empty directory
 
-    if find_runs_to_recover(folder):
+    if needs_recovery(folder):
         raise EnvironmentDirty(f"a run in {folder} crashed and was never rolled back", hint=f"meshkit-chaos recover {folder}")
     raise UsageError(
         f"{folder} is not empty", hint="choose another directory with --out; existing results are never overwritten"

@@ -12,9 +12,10 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from meshkit_chaos.clock import Clock, boot_id
-from meshkit_chaos.durable_files import write_durably
+from meshkit_chaos.durable_files import make_folders, write_durably
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
 from meshkit_chaos.environments.member_log_collection import LOGS
@@ -36,6 +37,9 @@ from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal, read_journal
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, outstanding_faults
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, kind_of
+
+_SETTLED_RUNS: Final = ".settled-runs"
+"""The directory of markers for runs that need no rollback. It is beside the environments, so that `env down` keeps it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -185,7 +189,7 @@ def _may_have_left_faults(record: Record, run_folder: Path, folder: Path) -> boo
     assert record.started is not None
     if is_pending_run(folder, run_folder, record.started.run):
         return True
-    if _acceptance_marker(folder, record.started.run).exists():
+    if is_settled(record.started, folder):
         return False
     return not is_deployed(record.started.plan.environment) and bool(fault_windows(record)) and not is_cleaned_up(record)
 
@@ -227,12 +231,22 @@ def mark_accepted(folder: Path) -> None:
     """Mark an environment as recovered in its current state, so that no watchdog or `recover` reverts that state."""
     for note in (load_quarantine(folder), load_open_run(folder)):
         if note is not None and note.id:
-            write_durably(_acceptance_marker(folder, note.id), b"")
+            _mark_settled(folder, note.id)
     mark_recovered(folder)
 
 
-def _acceptance_marker(folder: Path, run: str) -> Path:
-    return folder / f"accepted-{run}"
+def is_settled(started: ev.RunStarted, folder: Path) -> bool:
+    """Return whether a run on the persistent environment in ``folder`` needs no rollback, whatever its journal says.
+
+    That is so after a later recovery, after its changes were accepted, and after the deployment was removed.
+    """
+    places = (folder.parent / _SETTLED_RUNS, folder)  # earlier releases kept the marker in the environment's directory
+    return any((place / f"accepted-{started.run}").exists() for place in places)
+
+
+def _mark_settled(folder: Path, run: str) -> None:
+    make_folders(folder.parent / _SETTLED_RUNS, mode=0o700)
+    write_durably(folder.parent / _SETTLED_RUNS / f"accepted-{run}", b"")
 
 
 def _take_over_journal(run_folder: Path, clock: Clock, options: RecoveryOptions) -> tuple[Journal | None, tuple[str, ...]]:
@@ -367,7 +381,7 @@ class _Recovery:
         if not left:
             if self._journal is None or not self._record.crashed:  # a journal that stays dirty must not cause another rollback
                 with contextlib.suppress(OSError):
-                    write_durably(_acceptance_marker(self._folder, self._record.started.run), b"")
+                    _mark_settled(self._folder, self._record.started.run)
             mark_recovered(self._folder)
             return RecoveryResult(acted=True)
         note = Quarantine(run=str(self._run_folder), id=self._record.started.run, differences=left)
