@@ -104,7 +104,7 @@ def test_the_compare_page_shows_the_two_newest_commits(tmp_path, monkeypatch, hi
     assert set(changes) == {"pass became fail" if history == ".x" else "fail became pass"}
 
 
-@pytest.mark.parametrize(("history", "shown"), [(".x", "fail"), ("x.", "invalid")])
+@pytest.mark.parametrize(("history", "shown"), [(".x", "fail"), ("x.", "inconclusive")])
 def test_an_interrupted_rerun_does_not_hide_a_failure(tmp_path, monkeypatch, history, shown):
     """It does not confirm a pass either."""
     old, new = record(tmp_path, monkeypatch, history, (0, 1))
