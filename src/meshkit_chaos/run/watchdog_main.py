@@ -44,7 +44,7 @@ def main() -> int:
     folder, pid, started = Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
     end = sys.argv.index("--")
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, signal.SIG_IGN)
+        signal.signal(number, lambda *_: None)  # members that the rollback starts would inherit SIG_IGN
     runner = _open_runner(pid, started)
     clock = SystemClock()
     tail = _DeadlineTail(folder)
