@@ -43,3 +43,9 @@ def test_gate_requires_a_complete_run_after_an_interruption(how, before):
     decision = make_decision(held, file=override_failing_runs(2))
     assert not decision.open
     assert [line.split()[1] for line in decision.items[0].commands] == ["run"]
+
+
+def test_advice_says_that_a_rerun_cannot_help_a_build_that_always_aborts():
+    """Otherwise the reader repeats the run and gets the same advice each time."""
+    (item,) = make_decision(make_history(interrupted_result({"outcome": "aborted"}, hours=2))).items
+    assert "no override can release a build that aborts every run" in item.remedy

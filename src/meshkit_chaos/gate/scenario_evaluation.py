@@ -363,6 +363,8 @@ def _check_failures(case: RequiredScenario) -> Item | None:
                 remedy = f"{_FIX_REMEDY}; or, because an override needs {needs}, first {_RERUN_REMEDY}"
                 if undecided is _find_interrupted_result(case) and any(run.environment != "clean" for run in result.runs):
                     remedy += " (no override can release a build that never recovers after the rollback)"
+                elif undecided is _find_interrupted_result(case) and any(run.outcome == "aborted" for run in result.runs):
+                    remedy += " (no override can release a build that aborts every run, as a member that cannot start does)"
                 command = rerun_command(replace(case, own=(undecided,)))
                 return make_item(case, "failed", sentence, remedy=remedy, commands=[command], verdict="fail")
             if bad and not case.own and (missing := _check_missing_result(case)) is not None and missing.commands:
