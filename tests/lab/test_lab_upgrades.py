@@ -519,13 +519,16 @@ def test_the_first_version_is_restored_after_the_runner_is_killed(place, tmp_pat
     wait_for(lambda: all(one.is_member for one in place.alive()), within=60, what=place.left)
     if lost == "journal":
         shutil.rmtree(run.out)
-    if lost != "runner":
-        code, out, err = place.command("recover", "web")
-        assert (code, "its data was not checked" in out + err) == (0, True), out + err
+    code, out, err = place.command("recover", "web")
+    assert (code, (out + err).count("its data was not checked")) == (0, 1), out + err
     if lost != "journal":
-        assert place.command("recover", str(run.out))[1].count("its data was not checked") == 1
+        for words in (("recover", str(run.out)), ("recover", "web"), ("recover",), ("env", "status")):
+            assert place.command(*words)[1].count("its data was not checked") == 1, words
     assert (starts(tmp_path, "a"), starts(tmp_path, "b")) == (["1 - own", "2 1 own", "1 2 own"], ["1 - own"])
     assert len(place.members()) == 2
+    for member in place.members():  # a later `stop` or `upgrade` needs this signal
+        ignored = int(Path(f"/proc/{member.pid}/status").read_text().partition("SigIgn:")[2].split()[0], 16)
+        assert not ignored & 1 << signal.SIGTERM - 1
 
 
 @pytest.mark.parametrize("then", ["removed", *(pytest.param(one, marks=nightly) for one in ("accepted", "redeployed"))])

@@ -26,6 +26,7 @@ from meshkit_chaos.environments.state_directory import (
     load_open_run,
     load_owned_state,
     load_quarantine,
+    load_unchecked_data,
     save_open_run,
 )
 from meshkit_chaos.errors import (
@@ -122,8 +123,8 @@ def recover(
             result = _recover_under_lease(run, None, options, history=history, lease_name=lease, wait=wait)
             # An active run that was not named as the target must not change the exit code.
             recovered.append(replace(result, left=()) if result.left == (_STILL_IN_PROGRESS,) else result)
-    finished = (run for run in sorted(Path(target).glob("runs/*/*")) if run not in dict(targets)) if target else ()
-    recovered += (RecoveredRun(run=run, message=DATA_NOT_CHECKED) for run in finished if _has_unchecked_data(run))
+    unchecked = _find_runs_with_unchecked_data(target) if target or options.description is None else ()
+    recovered += (RecoveredRun(run=run, message=DATA_NOT_CHECKED) for run in unchecked if run not in dict(targets))
     return [*recovered, *(_describe_torn_down_run(run) for run in _find_dirty_runs(target) if run not in dict(targets))]
 
 
@@ -137,6 +138,13 @@ def _find_local_deployments(parent: Path) -> Iterator[Path]:
             started = read_events(run).started
             if started is not None and started.deployed and (started.owner, started.boot) == (os.getuid(), boot_id()):
                 yield run
+
+
+def _find_runs_with_unchecked_data(target: str | None) -> list[Path]:
+    """Return the runs of a results directory or environment, by default of all environments, whose data was not checked."""
+    in_results = [run for run in sorted(Path(target).glob("runs/*/*")) if _has_unchecked_data(run)] if target else []
+    markers = (load_unchecked_data(environment_folder(name)) for name in list_environment_ids() if target in (None, name))
+    return in_results or [Path(marker.run) for marker in markers if marker is not None]
 
 
 def _has_unchecked_data(run: Path) -> bool:

@@ -156,6 +156,7 @@ class PersistentRunTarget:
         environment.allow(self._allowed_commands)
         marker = OpenRun(run=str(run.folder.absolute()), id=run.run)
         env_state.save_open_run(self._folder, marker)
+        env_state.clear_unchecked_data(self._folder)
         request = build_run_request(
             plan,
             environment,

@@ -19,10 +19,11 @@ from meshkit_chaos.environments.state_directory import (
     load_open_run,
     load_owned_state,
     load_quarantine,
+    load_unchecked_data,
 )
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, EnvironmentProblem
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.run.version_restoration import format_recover_command
+from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED, format_recover_command
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +44,7 @@ class EnvironmentStatus:
     found_by_run: bool = False
     open_run: str = ""
     needs_recover: bool = False
+    warning: str = ""
 
     @property
     def exit_code(self) -> int:
@@ -61,6 +63,7 @@ class EnvironmentStatus:
             "dirty": list(self.dirty),
             "open_run": self.open_run,
             "needs_recover": self.needs_recover,
+            **({"warning": self.warning} if self.warning else {}),
         }
 
     def format_lines(self) -> list[str]:
@@ -75,6 +78,7 @@ class EnvironmentStatus:
         unknown_lines = [f"  {name} is {self.members[name]}" for name in self.unseen]
         return [
             f"{self.id}: {states or 'not deployed'}{dirty_note}{run}",
+            *([f"  warning: {self.warning}"] if self.warning else []),
             *unknown_lines,
             *format_addresses(self.addresses, self.location),
         ]
@@ -106,6 +110,7 @@ def check_environment_status(environment_id: str) -> EnvironmentStatus:
         found_by_run=quarantine is not None,
         open_run=unfinished.run if unfinished is not None else "",
         needs_recover=unfinished is not None and not is_held(folder, by="`env status`"),
+        warning=f"after the run in {unchecked.run}, {DATA_NOT_CHECKED}" if (unchecked := load_unchecked_data(folder)) else "",
     )
 
 

@@ -73,6 +73,7 @@ class MemberRestorer:
         self._owner_changes, self._skipped = owner_changes, set[str]()
         self._environment = environment
         self._description = description
+        self.has_unchecked_data = False
         self._record = record
         self._record_event = record_event
         self._clock = clock
@@ -134,6 +135,7 @@ class MemberRestorer:
                 self._environment, self._description, interrupted=interrupted, rolled_back=self._find_rolled_back()
             )
             if not self._version_problems:
+                self.has_unchecked_data = True
                 self._record_event(ev.ProblemNoted(where="upgrade", message=DATA_NOT_CHECKED))
         for window in upgrades:
             await self._revert(window.node, window.members, window.undo)
