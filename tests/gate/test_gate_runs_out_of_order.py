@@ -115,7 +115,7 @@ def test_an_interrupted_rerun_does_not_hide_a_failure(tmp_path, monkeypatch, his
     assert command("history", "import", "results/rerun").code == 0
     assert f"became {shown}" in command("history", "compare", f"commit={old}", f"commit={new}").out
     assert ("a newer run of this commit has no verdict" in export_pages()[1]) == (shown == "fail")
-    assert re.findall("fail|invalid", Path("results/site/badge/scenario/a.svg").read_text())[0] == shown
+    assert re.findall("fail|inconclusive", Path("results/site/badge/scenario/a.svg").read_text())[0] == shown
 
 
 @pytest.mark.parametrize("order", [(0, 1), (0, 1, 3), (3, 1, 0)])
