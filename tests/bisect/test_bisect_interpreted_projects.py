@@ -194,6 +194,24 @@ def test_result_quotes_the_error_of_a_member_that_cannot_start_again(project: Ma
     assert "unknown record type" in notes
 
 
+@pytest.mark.parametrize(("failed", "objective"), [("side", ""), ("HEAD~1", "recover-healthy"), ("HEAD", "recover-healthy")])
+def test_only_a_related_failure_chooses_the_objective(project: MadeUpRepository, monkeypatch, failed, objective) -> None:
+    """A failure on another branch may be of an objective that passes in the searched range."""
+    project.git("switch", "--create", "side")
+    project.commit("Another bug", {RULES: f"{BROKEN}# elsewhere\n"})
+    project.git("switch", "-")
+    project.commit("Break it", {RULES: BROKEN})
+    project.commit("Version 2", {"app/version.txt": "2"})
+    label = project.git("rev-parse", failed).strip()
+    project.git("switch", "--detach", label)
+    assert run(["run", *FILE, f"--subject=commit={label}", "--out=../night"]) == 1
+    project.git("switch", "-")
+    monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(project.folder.parent / "history"))
+    assert run(["history", "import", "../night"]) == 0
+    assert run(["bisect", "killed", *FILE, "--good=good", "--bad=HEAD~1", "--for=0s", "--allow-commands"]) == 2
+    assert json.loads(Path("chaos-bisect/bisect.json").read_text())["objective"] == objective
+
+
 def test_bisect_stops_at_a_build_that_never_starts(project: MadeUpRepository) -> None:
     """The result and its page count the runs without a verdict, and give the member's own error."""
     project.commit("Break the import", {RULES: ""})
