@@ -64,6 +64,30 @@ def test_a_fix_in_either_directory_makes_a_new_build(team, gate, broken, capsys)
     assert ("the same binaries failed" in decision, "uncommitted" in decision) == (False, False)
 
 
+@pytest.mark.parametrize(
+    ("change", "counts"),
+    [
+        ("app", False),
+        *(pytest.param(*one, marks=pytest.mark.nightly) for one in [("conf", False), ("undone edit", False), ("", True)]),
+    ],
+)
+def test_a_persistent_environment_counts_only_for_the_source_that_it_runs(team, gate, capsys, change, counts):
+    """The checkout is clean and at the labelled commit, but `env up` copied the source earlier."""
+    write_project(broken="app" if change == "undone edit" else "")
+    team.push()
+    write_project(broken="")
+    assert run(["env", "up", "lab.yaml", "--allow-commands"]) == 0
+    try:
+        write_project(broken="app" if change == "undone edit" else change)
+        Path("README.md").write_text("More")
+        commit = team.push()
+        assert record(f"{RUN}{commit} --env=lab") == 0
+    finally:
+        assert run(["env", "down", "lab"]) == 0
+    assert ("after `env up` copied it" in capsys.readouterr().err) != counts
+    assert gate(commit)["open"] == counts
+
+
 @pytest.mark.nightly
 def test_a_failure_follows_both_directories_to_another_commit(team, gate, tmp_path):
     """The newer commit changes neither of them, and passes by luck."""

@@ -38,6 +38,7 @@ from meshkit_chaos.execution.environment_per_run import (
     compute_environment_class,
 )
 from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
+from meshkit_chaos.execution.outdated_deployment import find_outdated_binaries
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget, attach_environment
 from meshkit_chaos.execution.report_file_writer import ReportedResults, report_results
 from meshkit_chaos.execution.run_progress_output import live_progress
@@ -51,6 +52,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan import fault_steps, seed_of_night
 from meshkit_chaos.plan.cordon_permission import require_cordon_permission
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -214,6 +216,9 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
         edited_settings=warn_about_settings(tuple(sorted({*changed, *environment_files} - {*edited}))),
         edited_tests=find_edited_tests(campaign, checked_out_tree) if with_settings else (),
     )
+    # An upgrade is credited to the new version, which the run copies itself.
+    if isinstance(run_target, PersistentRunTarget) and not (edited or checkout or all(map(has_upgrade, campaign.scenarios))):
+        return replace(campaign, edited=find_outdated_binaries(run_target.state))
     if edited or not isinstance(run_target, DeployedRunTarget):
         return campaign
     from meshkit_chaos.execution.checkout_watch import CheckoutWatch  # noqa: PLC0415  # start-up time
