@@ -84,7 +84,7 @@ def test_a_persistent_environment_counts_only_for_the_source_that_it_runs(team, 
         assert record(f"{RUN}{commit} --env=lab") == 0
     finally:
         assert run(["env", "down", "lab"]) == 0
-    assert ("after `env up` copied it" in capsys.readouterr().err) != counts
+    assert ("the members run another version" in capsys.readouterr().err) != counts
     assert gate(commit)["open"] == counts
 
 

@@ -21,8 +21,10 @@ from lab_runs import Sandbox, assert_passed, wait_for
 from versioned_servers import ALL, BACK, ONE, URL, starts, write_project, write_server
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.last_release import with_last_release
+from meshkit_chaos.execution.outdated_deployment import find_outdated_binaries
 from meshkit_chaos.history.result_to_stored_values import deployed_executables, past_objectives
 from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases
@@ -532,7 +534,7 @@ def test_the_first_version_is_restored_after_the_runner_is_killed(place, tmp_pat
 
 
 @pytest.mark.parametrize("then", ["removed", *(pytest.param(one, marks=nightly) for one in ("accepted", "redeployed"))])
-def test_a_crashed_run_needs_no_recovery_after_env_down(place, then):
+def test_a_crashed_run_needs_no_recovery_after_env_down(place, monkeypatch, then):
     """Its faults ended with the members, although its journal does not say so."""
     start_persistent(place, ONE, {"wait": "30s"})
     run = place.run("trial", "--env=web", "--allow-upgrade")
@@ -544,6 +546,9 @@ def test_a_crashed_run_needs_no_recovery_after_env_down(place, then):
     wait_for(lambda: all(one.is_member for one in place.alive()), within=60, what=place.left)
     if then == "accepted":
         assert place.command("recover", "web", "--accept")[0] == 0
+        monkeypatch.setattr("tempfile.tempdir", str(place.temporary))
+        (outdated,) = find_outdated_binaries(open_environment(place.folder / "state/environments/web"))
+        assert Path(outdated).resolve().parent == place.folder, "the file is unchanged, but one member no longer runs it"
     if then == "redeployed":
         for member in place.members():
             os.kill(member.pid, signal.SIGKILL)

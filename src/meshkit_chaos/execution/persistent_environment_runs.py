@@ -87,7 +87,7 @@ class PersistentRunTarget:
         except ChaosError:
             self.close()
             raise
-        self.state = environment.state
+        self.environment = environment
         self.description = environment.state.description
         self.capabilities = environment.capabilities()
         self.redactor = environment.secrets.redactor

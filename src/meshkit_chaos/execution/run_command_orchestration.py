@@ -218,7 +218,7 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
     )
     # An upgrade is credited to the new version, which the run copies itself.
     if isinstance(run_target, PersistentRunTarget) and not (edited or checkout or all(map(has_upgrade, campaign.scenarios))):
-        return replace(campaign, edited=find_outdated_binaries(run_target.state))
+        return replace(campaign, edited=find_outdated_binaries(run_target.environment))
     if edited or not isinstance(run_target, DeployedRunTarget):
         return campaign
     from meshkit_chaos.execution.checkout_watch import CheckoutWatch  # noqa: PLC0415  # start-up time
