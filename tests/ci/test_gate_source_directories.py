@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -84,8 +85,64 @@ def test_a_persistent_environment_counts_only_for_the_source_that_it_runs(team, 
         assert record(f"{RUN}{commit} --env=lab") == 0
     finally:
         assert run(["env", "down", "lab"]) == 0
-    assert ("the members run another version" in capsys.readouterr().err) != counts
+    assert ("because the members run" in capsys.readouterr().err) != counts
     assert gate(commit)["open"] == counts
+
+
+@pytest.mark.nightly
+@pytest.mark.parametrize("layout", ["another worktree", "no binaries", "upgrade"])
+def test_an_environment_from_an_earlier_commit_does_not_count(team, gate, tmp_path, layout):
+    """The digests of `binaries` do not show these cases."""
+
+    def write(broken):
+        write_project(broken=broken)
+        if layout == "no binaries":
+            text = ENVIRONMENT.replace("${binary.", "${environment.dir}/").replace("app}", "app").replace("conf}", "conf")
+            Path("lab.yaml").write_text("".join(line for line in text.splitlines(True) if not line.startswith("binaries")))
+        if layout == "upgrade":
+            Path("app").rename("next")
+            write_project(broken="")
+            Path("app/main.sh").write_text(f": old\n{MAIN}")
+            Path("lab.yaml").write_text(f"{ENVIRONMENT}upgrade: {{to: {{binaries: {{app: next}}}}}}\n")
+            steps = SCENARIOS.replace("fault: kill", "fault: upgrade").replace(", hold: 1s", "")
+            Path("chaos-scenarios.yaml").write_text(steps)
+
+    write("")
+    team.push()
+    assert run(["env", "up", "lab.yaml", "--allow-commands"]) == 0
+    try:
+        shutil.rmtree("next", ignore_errors=True)
+        team.git("worktree", "add", "--detach", str(tmp_path / "second"))
+        write("app")
+        commit = team.push()
+        team.git("-C", str(tmp_path / "second"), "checkout", "--quiet", commit)
+        if layout == "another worktree":
+            team.git("checkout", "--quiet", "HEAD~1")
+        if layout == "no binaries":  # a restart would read the new file
+            Path("app/main.sh").write_text(f": new\n{MAIN}")
+            commit = team.push()
+        directory = tmp_path / "second" if layout == "another worktree" else "."
+        assert record(f"{RUN}{commit} --env=lab --allow-upgrade", directory) == 0
+    finally:
+        assert run(["env", "down", "lab"]) == 0
+    decision = gate(commit)
+    assert (decision["open"], "binaries or files of commit" in str(decision)) == (False, True)
+
+
+@pytest.mark.nightly
+def test_a_failure_of_an_outdated_environment_names_the_deployed_commit(team, gate):
+    """It blocks, because such a run does not record enough to prove that it tested another build."""
+    write_project(broken="app")
+    deployed = team.push()
+    assert run(["env", "up", "lab.yaml", "--allow-commands"]) == 0
+    try:
+        write_project(broken="")
+        commit = team.push()
+        assert record(f"{RUN}{commit} --env=lab") == 1
+    finally:
+        assert run(["env", "down", "lab"]) == 0
+    decision = gate(commit)
+    assert (decision["open"], f"files of commit {deployed[:12]}" in str(decision)) == (False, True)
 
 
 @pytest.mark.nightly

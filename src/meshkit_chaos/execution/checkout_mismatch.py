@@ -164,9 +164,22 @@ def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str)
     """Return whether the members run or read files that differ between the checkout and a tree."""
     if named_files_digest(environment, head) != named_files_digest(environment, tree):
         return True
+    return _has_changes(_list_deployed_paths(environment), tree)
+
+
+def has_other_sources(environment: EnvironmentDescription, commit: str, tree: str) -> bool:
+    """Return whether the members would run or read other files at ``commit`` than at a tree. A build may read any file."""
+    if any(one.build for one in environment.binaries.values()):
+        return True
+    if named_files_digest(environment, commit) != named_files_digest(environment, tree):
+        return True
+    return _has_changes(_list_deployed_paths(environment), commit, tree)
+
+
+def _list_deployed_paths(environment: EnvironmentDescription) -> tuple[Path, ...]:
     project = _find_project_sources(environment)
     built = (*project.contexts, *project.dockerfiles) if project.built_members else ()
-    return _has_changes((*_source_paths(environment), *built, *with_link_targets(project.member_mounts)), tree)
+    return (*_source_paths(environment), *built, *with_link_targets(project.member_mounts))
 
 
 def _find_project_sources(environment: EnvironmentDescription) -> ProjectSources:
@@ -214,10 +227,13 @@ def _is_edited(file: Path, tree: str) -> bool:
     return _has_changes([file], tree) or _has_hidden_edits(file)
 
 
-def _has_changes(paths: Iterable[Path], tree: str) -> bool:
-    """Return whether tracked files differ from a tree. Each path has its own query, because one may be outside the checkout."""
+def _has_changes(paths: Iterable[Path], *trees: str) -> bool:
+    """Return whether tracked files differ from a tree, or between two trees.
+
+    Each path has its own query, because one may be outside the checkout.
+    """
     return any(
-        run_git(Path(), "diff", "--quiet", tree, "--", f":(literal){real_location(path)}").returncode == 1 for path in paths
+        run_git(Path(), "diff", "--quiet", *trees, "--", f":(literal){real_location(path)}").returncode == 1 for path in paths
     )
 
 

@@ -38,7 +38,7 @@ from meshkit_chaos.execution.environment_per_run import (
     compute_environment_class,
 )
 from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
-from meshkit_chaos.execution.outdated_deployment import find_outdated_binaries
+from meshkit_chaos.execution.outdated_deployment import find_other_deployed_commit, find_outdated_binaries
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget, attach_environment
 from meshkit_chaos.execution.report_file_writer import ReportedResults, report_results
 from meshkit_chaos.execution.run_progress_output import live_progress
@@ -200,7 +200,8 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
     if not (tree := tree_hash(commit, Path())):
         return campaign
     environment = run_target.description
-    checkout = find_other_checkout(environment, commit, built)
+    deployed = find_other_deployed_commit(run_target.environment, tree) if isinstance(run_target, PersistentRunTarget) else ""
+    checkout = deployed or find_other_checkout(environment, commit, built)
     checked_out_tree = tree_hash("HEAD", Path()) if checkout else tree
     with_settings = not is_ci_job(os.environ)
     changed = find_edited_sources(environment, checked_out_tree, with_settings=with_settings)
@@ -216,7 +217,7 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
         edited_settings=warn_about_settings(tuple(sorted({*changed, *environment_files} - {*edited}))),
         edited_tests=find_edited_tests(campaign, checked_out_tree) if with_settings else (),
     )
-    # An upgrade is credited to the new version, which the run copies itself.
+    # An upgrade is credited to the new version, whose copy is not among these binaries.
     if isinstance(run_target, PersistentRunTarget) and not (edited or checkout or all(map(has_upgrade, campaign.scenarios))):
         return replace(campaign, edited=find_outdated_binaries(run_target.environment))
     if edited or not isinstance(run_target, DeployedRunTarget):
