@@ -104,8 +104,7 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
     history = repository.load_range(good, bad)
     old, new = history.commits[0], history.commits[-1]
     name = failure.failed.scenario if failure else search.name
-    if failure is not None and search.bad and not _is_related(failure, history.commits, bad, folder=repository.root):
-        failure = None  # its objective may pass here, which would hide the failure of another one
+    failure = _keep_if_related(failure, history.commits, bad, folder=repository.root) if search.bad else failure
     with open_commit_runner(options, repository, selection_filter([name or "*"]), documents_of=new) as opened:
         runner = replace(opened, release_of=bad)
         scenario = _select_scenario(runner, name)
@@ -159,10 +158,15 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
     return result
 
 
-def _is_related(failure: RecordedFailure, commits: Sequence[Commit], bad: Commit, *, folder: Path) -> bool:
-    """Return whether a recorded failure was seen on one of the searched commits, or on a descendant of the bad one."""
-    ancestors = _list_ancestors(folder, failure.bad)
-    return bad.id in ancestors or any(commit.id in ancestors[:1] for commit in commits)
+def _keep_if_related(
+    failure: RecordedFailure | None, commits: Sequence[Commit], bad: Commit, *, folder: Path
+) -> RecordedFailure | None:
+    """Return a recorded failure only if it was seen on one of the searched commits, or on a descendant of the bad one.
+
+    The objective of any other failure may pass in this range, which would hide the failure of another objective.
+    """
+    ancestors = _list_ancestors(folder, failure.bad) if failure else []
+    return failure if bad.id in ancestors or any(commit.id in ancestors[:1] for commit in commits) else None
 
 
 def _describe_failure(failure: RecordedFailure) -> str:
