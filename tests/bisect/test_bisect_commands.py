@@ -79,6 +79,15 @@ def test_changed_scenario_is_reported_and_no_code_is_blamed(repository: MadeUpRe
     assert "&lt;script&gt;Ask more" in Path("chaos-bisect/bisect.html").read_text()
 
 
+def test_a_good_commit_suffices_before_the_jobs_history_exists(repository, monkeypatch):
+    """A history that the command itself names must exist, because its name may be mistyped."""
+    repository.edit("Ask more", "chaos-scenarios.yaml", "900ms", "500ms")
+    monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", "not-yet")
+    assert run(["bisect", "--good", "good", "--allow-commands", "--history", "typo"]) == 2
+    assert run(["bisect", "--allow-commands"]) == 2
+    assert run(["bisect", "--good", "good", "--allow-commands"]) == 0
+
+
 @pytest.mark.parametrize(
     ("words", "code", "told"),
     [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Final
 
@@ -25,7 +26,7 @@ from meshkit_chaos.cli.options import (
 )
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.linked_worktrees import with_history_folder
-from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY
+from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project
@@ -162,7 +163,8 @@ def bisect_command(
         share=share,
     )
     default_history = with_history_folder(current_project(), DEFAULT_HISTORY).folder / DEFAULT_HISTORY
-    has_history = history != str(default_history) or Path(history).exists()
+    is_optional = history == str(default_history) or (good is not None and history == os.environ.get(HISTORY_VARIABLE))
+    has_history = not is_optional or "://" in history or Path(history).exists()
     if good is None and not has_history:
         hint = "pass one with --good, or pass a history of runs with --history"
         raise UsageError("bisect needs a commit on which the scenario passes", hint=hint)
