@@ -86,7 +86,7 @@ def test_status_separates_current_state_from_dirty_reason(here: Path) -> None:
     save_quarantine(environment_folder("staging"), Quarantine(run="", differences=("m-2 is down",)))
     status = command("env", "status", "staging")
     assert status.code == 3
-    assert status.out.splitlines()[0] == (
-        "staging: m-1 up, m-2 up, m-3 up; DIRTY until you run `meshkit-chaos recover staging`; this was found after "
-        "a run: m-2 is down"
-    )
+    assert status.out.splitlines()[:2] == [
+        "staging: m-1 up, m-2 up, m-3 up; DIRTY until you run `meshkit-chaos recover staging`; this was found after a run:",
+        "  - m-2 is down",
+    ]

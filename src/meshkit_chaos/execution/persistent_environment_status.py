@@ -71,13 +71,14 @@ class EnvironmentStatus:
         states = ", ".join(f"{name} {'unseen' if name in self.unseen else state}" for name, state in self.members.items())
         recover = format_recover_command(self.id, self.dirty)
         since = f" until you run `{recover}`; this was found after a run" if self.found_by_run else ""
-        dirty_note = f"; DIRTY{since}: {'; '.join(self.dirty)}" if self.dirty else ""
+        dirty_note = f"; DIRTY{since}:" if self.dirty else ""
         run = f"; a run is using it: {self.open_run}" if self.open_run else ""
         if self.needs_recover:
-            run = f"; a run on it crashed or ended dirty: {recover}"
+            run = "" if self.found_by_run else f"; a run on it crashed or ended dirty: {recover}"
         unknown_lines = [f"  {name} is {self.members[name]}" for name in self.unseen]
         return [
-            f"{self.id}: {states or 'not deployed'}{dirty_note}{run}",
+            f"{self.id}: {states or 'not deployed'}{run}{dirty_note}",
+            *(f"  - {difference}" for difference in self.dirty),
             *([f"  warning: {self.warning}"] if self.warning else []),
             *unknown_lines,
             *format_addresses(self.addresses, self.location),
