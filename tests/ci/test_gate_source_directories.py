@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import shutil
 from pathlib import Path
 
 import pytest
 from gate_commands import follow, record
+from source_directory_project import BUG, ENVIRONMENT, MAIN, RUN, write_project
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
@@ -14,37 +14,6 @@ from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_
 from meshkit_chaos.input_files import load_environment_file
 
 pytestmark = pytest.mark.slow
-ENVIRONMENT = """\
-version: 1
-name: lab
-kind: process
-members: [a]
-binaries: {app: {path: app, native: any}, conf: {path: conf, native: any}}
-env: {CONF: "${binary.conf}"}
-command: [sh, "${binary.app}/main.sh"]
-"""
-SCENARIOS = """\
-version: 1
-environment: lab.yaml
-indicators: {up: {probe: {command: [test, "!", -e, "${member.dir}/broken"], every: 1s}}}
-scenarios:
-  - id: killed
-    title: A member is killed
-    steady_state: {for: 3s, indicators: [up]}
-    steps: [{fault: kill, target: {names: [a]}, hold: 1s}, {wait: 4s}]
-    objectives: [{recover: up, within: 3s, disturbance: optional}]
-"""
-MAIN = '. "$CONF/main.sh"; touch started; exec sleep 600\n'
-BUG = "test -e started && touch broken\n"
-RUN = "run --allow-commands --subject=commit="
-
-
-def write_project(*, broken):
-    Path("lab.yaml").write_text(ENVIRONMENT)
-    Path("chaos-scenarios.yaml").write_text(SCENARIOS)
-    for name, text in {"app": MAIN, "conf": ""}.items():
-        Path(name).mkdir(exist_ok=True)
-        Path(name, "main.sh").write_text(BUG * (name == broken) + text)
 
 
 @pytest.mark.parametrize("broken", ["conf", pytest.param("app", marks=pytest.mark.nightly)])
@@ -63,86 +32,6 @@ def test_a_fix_in_either_directory_makes_a_new_build(team, gate, broken, capsys)
     assert record(RUN + fixed) == 0
     decision = str(gate(fixed))
     assert ("the same binaries failed" in decision, "uncommitted" in decision) == (False, False)
-
-
-@pytest.mark.parametrize(
-    ("change", "counts"),
-    [
-        ("app", False),
-        *(pytest.param(*one, marks=pytest.mark.nightly) for one in [("conf", False), ("undone edit", False), ("", True)]),
-    ],
-)
-def test_a_persistent_environment_counts_only_for_the_source_that_it_runs(team, gate, capsys, change, counts):
-    """The checkout is clean and at the labelled commit, but `env up` copied the source earlier."""
-    write_project(broken="app" if change == "undone edit" else "")
-    team.push()
-    write_project(broken="")
-    assert run(["env", "up", "lab.yaml", "--allow-commands"]) == 0
-    try:
-        write_project(broken="app" if change == "undone edit" else change)
-        Path("README.md").write_text("More")
-        commit = team.push()
-        assert record(f"{RUN}{commit} --env=lab") == 0
-    finally:
-        assert run(["env", "down", "lab"]) == 0
-    assert ("because the members run" in capsys.readouterr().err) != counts
-    assert gate(commit)["open"] == counts
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize("layout", ["another worktree", "no binaries", "upgrade"])
-def test_an_environment_from_an_earlier_commit_does_not_count(team, gate, tmp_path, layout):
-    """The digests of `binaries` do not show these cases."""
-
-    def write(broken):
-        write_project(broken=broken)
-        if layout == "no binaries":
-            text = ENVIRONMENT.replace("${binary.", "${environment.dir}/").replace("app}", "app").replace("conf}", "conf")
-            Path("lab.yaml").write_text("".join(line for line in text.splitlines(True) if not line.startswith("binaries")))
-        if layout == "upgrade":
-            Path("app").rename("next")
-            write_project(broken="")
-            Path("app/main.sh").write_text(f": old\n{MAIN}")
-            Path("lab.yaml").write_text(f"{ENVIRONMENT}upgrade: {{to: {{binaries: {{app: next}}}}}}\n")
-            steps = SCENARIOS.replace("fault: kill", "fault: upgrade").replace(", hold: 1s", "")
-            Path("chaos-scenarios.yaml").write_text(steps)
-
-    write("")
-    team.push()
-    assert run(["env", "up", "lab.yaml", "--allow-commands"]) == 0
-    try:
-        shutil.rmtree("next", ignore_errors=True)
-        team.git("worktree", "add", "--detach", str(tmp_path / "second"))
-        write("app")
-        commit = team.push()
-        team.git("-C", str(tmp_path / "second"), "checkout", "--quiet", commit)
-        if layout == "another worktree":
-            team.git("checkout", "--quiet", "HEAD~1")
-        if layout == "no binaries":  # a restart would read the new file
-            Path("app/main.sh").write_text(f": new\n{MAIN}")
-            commit = team.push()
-        directory = tmp_path / "second" if layout == "another worktree" else "."
-        assert record(f"{RUN}{commit} --env=lab --allow-upgrade", directory) == 0
-    finally:
-        assert run(["env", "down", "lab"]) == 0
-    decision = gate(commit)
-    assert (decision["open"], "binaries or files of commit" in str(decision)) == (False, True)
-
-
-@pytest.mark.nightly
-def test_a_failure_of_an_outdated_environment_names_the_deployed_commit(team, gate):
-    """It blocks, because such a run does not record enough to prove that it tested another build."""
-    write_project(broken="app")
-    deployed = team.push()
-    assert run(["env", "up", "lab.yaml", "--allow-commands"]) == 0
-    try:
-        write_project(broken="")
-        commit = team.push()
-        assert record(f"{RUN}{commit} --env=lab") == 1
-    finally:
-        assert run(["env", "down", "lab"]) == 0
-    decision = gate(commit)
-    assert (decision["open"], f"files of commit {deployed[:12]}" in str(decision)) == (False, True)
 
 
 @pytest.mark.nightly

@@ -54,6 +54,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``edited``: those of them that look like source code, and differ in more than version stamps.
     ``edited_settings``: the environment, Compose and configuration files with uncommitted settings. Empty in a CI job.
     ``edited_tests``: the scenario file, environment files and ``scripts`` that have uncommitted changes. Empty in a CI job.
+    ``outdated``: ``checkout`` or ``edited`` describes an earlier ``env up``, and not the working directory.
     ``repeat``: the value of ``--repeat``, or 0. ``spread``: the value of ``--spread`` in ns, or 0.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
@@ -86,6 +87,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     edited: tuple[str, ...] = ()
     edited_settings: tuple[str, ...] = ()
     edited_tests: tuple[str, ...] = ()
+    outdated: bool = False
     repeat: int = 0
     spread: int = 0
 

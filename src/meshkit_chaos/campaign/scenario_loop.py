@@ -94,7 +94,7 @@ class Campaign:
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
     chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
     ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``uncommitted``, ``edited``, ``edited_settings``,
-    ``edited_tests``, ``repeat``, ``spread``, ``directory`` and ``environment_file`` are only recorded in
+    ``edited_tests``, ``outdated``, ``repeat``, ``spread``, ``directory`` and ``environment_file`` are only recorded in
     ``InvocationStarted``, and the result of ``find_edits`` in ``RunEnded``.
     """
 
@@ -128,6 +128,7 @@ class Campaign:
     edited: tuple[str, ...] = ()
     edited_settings: tuple[str, ...] = ()
     edited_tests: tuple[str, ...] = ()
+    outdated: bool = False
     repeat: int = 0
     spread: int = 0
     find_edits: Callable[[], tuple[str, ...]] = tuple
@@ -178,6 +179,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         edited=campaign.edited,
         edited_settings=campaign.edited_settings,
         edited_tests=campaign.edited_tests,
+        outdated=campaign.outdated,
         repeat=campaign.repeat,
         spread=campaign.spread,
         out=str(campaign.out),

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
+from typing import Final
 
 from meshkit_chaos.campaign.scenario_loop import Campaign
 from meshkit_chaos.commit_builds.docker_contexts import is_excluded, list_copy_sources, matches_path
@@ -30,6 +31,8 @@ from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_va
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.text_formatting import format_list
+
+_YAML: Final = (".yaml", ".yml")
 
 
 def find_other_checkout(environment: EnvironmentDescription, commit: str, built: Path | None) -> str:
@@ -81,9 +84,8 @@ def find_edited_sources(
     folder, sources = Path(environment.path).parent.resolve(), _source_paths(environment)
     project = _find_project_sources(environment)
     copied = {file.resolve() for file in (*project.dockerfiles, *_find_uncommitted_image_sources(project, tree))}
-    root = Path(git_output(Path(), "rev-parse", "--show-toplevel")).resolve()
-    named = (root / path for path in list_named_paths(environment, tree)) if is_deployed(environment) else ()
-    in_place = with_link_targets([*project.member_mounts, *named])  # their untracked files may be data or certificates
+    root = _find_root()
+    in_place = _list_paths_read_in_place(environment, project, root, tree)  # their untracked files may be data or certificates
     has_own_folder = any(
         real_location(path) in folder.parents for path in (*sources, *project.contexts, *project.member_mounts)
     )
@@ -91,15 +93,13 @@ def find_edited_sources(
     settings = {*in_place, *with_link_targets(project.inputs)} if with_settings else set()
 
     def is_test_file(file: Path) -> bool:
-        is_exempt = file.parent == folder and file not in sources and (has_own_folder or file.suffix in (".yaml", ".yml"))
+        is_exempt = file.parent == folder and file not in sources and (has_own_folder or file.suffix in _YAML)
         return is_exempt and not (with_settings and is_configuration(file, environment, is_among_source=not has_own_folder))
 
     def is_source(name: str, *, also: Sequence[Path] = ()) -> bool:
         file = root / name
         used = (*(sources if with_binaries else ()), *also)
-        # Git reports a change in a submodule under the submodule's path.
-        is_deployed_file = file in copied or any(file.is_relative_to(one) or one.is_relative_to(file) for one in used)
-        return is_deployed_file and not is_test_file(file) and not NOT_READ.fullmatch(name)
+        return (file in copied or _overlaps(file, used)) and not is_test_file(file) and not NOT_READ.fullmatch(name)
 
     names = git_output(root, "--no-optional-locks", "diff", "--name-only", "--no-renames", "-z", tree, "--").split("\0")[:-1]
     tracked = (root / name for name in git_output(root, "ls-files", "-z").split("\0")[:-1] if is_source(name))
@@ -167,13 +167,44 @@ def _uses_other_files(environment: EnvironmentDescription, head: str, tree: str)
     return _has_changes(_list_deployed_paths(environment), tree)
 
 
-def has_other_sources(environment: EnvironmentDescription, commit: str, tree: str) -> bool:
-    """Return whether the members would run or read other files at ``commit`` than at a tree. A build may read any file."""
+def find_other_sources(environment: EnvironmentDescription, commit: str, tree: str) -> set[str]:
+    """Return the files that the members run or read, and that differ between a commit and a tree. A build may read any file."""
+    root = _find_root()
+    changed = git_output(root, "diff", "--name-only", "--no-renames", "-z", commit, tree, "--").split("\0")[:-1]
     if any(one.build for one in environment.binaries.values()):
-        return True
-    if named_files_digest(environment, commit) != named_files_digest(environment, tree):
-        return True
-    return _has_changes(_list_deployed_paths(environment), commit, tree)
+        return set(changed)
+    named = (root / path for one in (commit, tree) for path in list_named_paths(environment, one))
+    used = [*map(real_location, _list_deployed_paths(environment)), *with_link_targets(named)]
+    return {name for name in changed if _overlaps(root / name, used)}
+
+
+def list_files_read_in_place(environment: EnvironmentDescription, tree: str) -> list[str]:
+    """Return the tracked files that members read from the checkout, except documentation and the test's own files."""
+    root, folder = _find_root(), Path(environment.path).parent.resolve()
+    used = _list_paths_read_in_place(environment, _find_project_sources(environment), root, tree)
+    tracked = git_output(root, "ls-files", "-z", "--recurse-submodules").split("\0")[:-1] if used else ()
+
+    def is_exempt(name: str) -> bool:
+        file = root / name
+        return file not in used and (bool(NOT_READ.fullmatch(name)) or (file.parent == folder and file.suffix in _YAML))
+
+    return [name for name in tracked if _overlaps(root / name, used) and not is_exempt(name)]
+
+
+def _list_paths_read_in_place(
+    environment: EnvironmentDescription, project: ProjectSources, root: Path, tree: str
+) -> list[Path]:
+    named = (root / path for path in list_named_paths(environment, tree)) if is_deployed(environment) else ()
+    return with_link_targets([*project.member_mounts, *named])
+
+
+def _overlaps(file: Path, paths: Iterable[Path]) -> bool:
+    """Return whether a file is in one of the paths. Git reports a change in a submodule under the submodule's path."""
+    return any(file.is_relative_to(one) or one.is_relative_to(file) for one in paths)
+
+
+def _find_root() -> Path:
+    return Path(git_output(Path(), "rev-parse", "--show-toplevel")).resolve()
 
 
 def _list_deployed_paths(environment: EnvironmentDescription) -> tuple[Path, ...]:
@@ -227,13 +258,10 @@ def _is_edited(file: Path, tree: str) -> bool:
     return _has_changes([file], tree) or _has_hidden_edits(file)
 
 
-def _has_changes(paths: Iterable[Path], *trees: str) -> bool:
-    """Return whether tracked files differ from a tree, or between two trees.
-
-    Each path has its own query, because one may be outside the checkout.
-    """
+def _has_changes(paths: Iterable[Path], tree: str) -> bool:
+    """Return whether tracked files differ from a tree. Each path has its own query, because one may be outside the checkout."""
     return any(
-        run_git(Path(), "diff", "--quiet", *trees, "--", f":(literal){real_location(path)}").returncode == 1 for path in paths
+        run_git(Path(), "diff", "--quiet", tree, "--", f":(literal){real_location(path)}").returncode == 1 for path in paths
     )
 
 

@@ -1,84 +1,102 @@
-"""Detection of a persistent environment that still runs the binaries of an earlier checkout."""
+"""Detection of a persistent environment whose members run something else than the commit in a run's label."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
-from typing import Final
 
-from meshkit_chaos.durable_files import write_durably
+from msgspec import structs
+
+from meshkit_chaos.campaign.scenario_loop import Campaign
 from meshkit_chaos.environments.installed_versions import InstalledVersions
-from meshkit_chaos.environments.kinds.driver import StandingEnvironment
-from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.protocol import ChangesVersions
-from meshkit_chaos.environments.version_overrides import at_version
-from meshkit_chaos.execution.checkout_mismatch import has_other_sources
-from meshkit_chaos.execution.native_builds import read_build_report
-from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
+from meshkit_chaos.environments.state_directory import EnvironmentState
+from meshkit_chaos.execution.checkout_mismatch import find_other_sources
+from meshkit_chaos.execution.deployment_origin import DeploymentOrigin, list_versions, read_digest
+from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
+from meshkit_chaos.faults.member_action_types import Version
+from meshkit_chaos.gate.commit_name_resolution import tree_hash
 from meshkit_chaos.git import git_output
 from meshkit_chaos.logs import logger
-from meshkit_chaos.native_binaries.binary_requirement_verification import NotReadable, digest_of
-from meshkit_chaos.native_binaries.directory_content import hash_content, list_build
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.text_formatting import format_list
 
-_DEPLOYED_COMMIT: Final = "deployed-commit"
+
+def as_in_this_checkout(target: PersistentRunTarget) -> EnvironmentDescription:
+    """Return the environment with the path that its file has in this checkout, because ``env up`` may have used another."""
+    return structs.replace(target.description, path=str(_move_here(Path(target.description.path), target.origin)))
 
 
-def save_deployed_commit(folder: Path, description: EnvironmentDescription, built: Path | None) -> None:
-    """Record in an environment's state directory which commit it is deployed from, or nothing outside a repository."""
-    commit = read_build_report(built).commit if built is not None else ""
-    write_durably(folder / _DEPLOYED_COMMIT, (commit or full_hash("HEAD", Path(description.path).parent)).encode())
+def mark_if_outdated(campaign: Campaign, target: PersistentRunTarget) -> Campaign:
+    """Record in a campaign that the members run another commit or other files than its label names, and warn about that."""
+    origin, description = target.origin, as_in_this_checkout(target)
+    is_same_project = _find_root(Path(description.path).parent) == _find_root(Path())
+    if is_same_project and _is_other_commit(origin, description, campaign.tree):
+        if origin.commit == campaign.checkout:  # as a new deployment would be, and already reported
+            return campaign
+        _warn(target, f"commit {origin.commit[:12]}")
+        return replace(campaign, checkout=origin.commit, uncommitted=False, outdated=True)
+    files = (*(_find_other_files(origin, campaign.tree) if is_same_project else ()), *_find_other_binaries(campaign, target))
+    if not files or campaign.edited or campaign.checkout or set(files).issubset(campaign.edited_settings):
+        return campaign
+    _warn(target, f"another version of {format_list(map(repr, dict.fromkeys(files)))}")
+    return replace(campaign, edited=tuple(dict.fromkeys(files)), outdated=True)
 
 
-def find_other_deployed_commit(environment: StandingEnvironment, tree: str) -> str:
-    """Return the commit that ``env up`` deployed, with a warning, if its system may differ from a tree's, or else ""."""
-    description, file = environment.state.description, environment_folder(environment.state.id) / _DEPLOYED_COMMIT
-    deployed = file.read_text(errors="replace") if file.is_file() else ""
-    if tree_hash(deployed, Path()) in ("", tree):
-        return ""
-    roots = {git_output(one, "rev-parse", "--show-toplevel") for one in (Path(), Path(description.path).parent)}
-    versions = (description, *([at_version(description, "new")] if description.upgrade else []))
-    if len(roots) == 1 and not any(has_other_sources(one, deployed, tree) for one in versions):
-        return ""  # the paths of another checkout cannot be compared
-    _warn(environment, f"commit {deployed[:12]}")
-    return deployed
-
-
-def _warn(environment: StandingEnvironment, running: str) -> None:
+def _warn(target: PersistentRunTarget, running: str) -> None:
     logger.warning(
         f"warning: the gate will not credit a pass to the labelled commit, because the members run {running}; to test the "
-        f"labelled commit, run `meshkit-chaos env down {environment.state.id}`, and then `env up` in its checkout"
+        f"labelled commit, run `meshkit-chaos env down {target.environment.state.id}`, and then `env up` in its checkout"
     )
 
 
-def find_outdated_binaries(environment: StandingEnvironment) -> tuple[str, ...]:
-    """Return the paths under ``binaries`` that differ from the copies that the members run, and warn about them."""
-    state = environment.state
-    outdated = tuple(
-        os.path.relpath(facts.path)
-        for name, facts in state.binaries.items()
-        if (binary := state.description.binaries.get(name)) is not None
-        and _find_running_digests(environment, name) - {_read_digest(Path(facts.path), is_source=not binary.build)}
-    )
-    if outdated:
-        _warn(environment, f"another version of {format_list(map(repr, outdated))}")
-    return outdated
+def _is_other_commit(origin: DeploymentOrigin, description: EnvironmentDescription, tree: str) -> bool:
+    """Return whether the deployed commit may have another system than a tree. Files that were edited then do not count."""
+    if origin.tree in ("", tree):
+        return False
+    if not tree_hash(origin.commit, Path()):
+        return True
+    return any(find_other_sources(one, origin.commit, tree).difference(origin.edited) for one in list_versions(description))
 
 
-def _find_running_digests(environment: StandingEnvironment, binary: str) -> set[str]:
-    """Return the digests of a binary's copies that the members run. After an accepted upgrade, that is the new version."""
+def _find_other_files(origin: DeploymentOrigin, tree: str) -> Iterator[str]:
+    """Yield the files whose edits at ``env up`` are not in a tree, and those that changed beneath the members since."""
+    for file, blob in origin.edited.items():
+        if blob != git_output(Path(), "rev-parse", "--verify", "--quiet", f"{tree}:{file}"):
+            yield file
+    yield from origin.changed_in_place
+
+
+def _find_other_binaries(campaign: Campaign, target: PersistentRunTarget) -> Iterator[str]:
+    """Yield the paths under ``binaries`` that differ from the members' copies, as after a rebuild or an accepted upgrade."""
+    environment = target.environment
     versions = environment.member_versions if isinstance(environment, ChangesVersions) else None
-    states = (
-        versions.state_of(one.name) if isinstance(versions, InstalledVersions) else None for one in environment.state.members
-    )
-    found = ((state or environment.state).binaries.get(binary) for state in states)
-    return {facts.digest for facts in found if facts is not None}
+
+    def state_of(member: str, version: Version | None) -> EnvironmentState:
+        return (versions.state_of(member, version) if isinstance(versions, InstalledVersions) else None) or environment.state
+
+    members = [one.name for one in environment.state.members]
+    for is_upgrade in sorted(set(map(has_upgrade, campaign.scenarios))):  # an upgrade is credited to the new version
+        copies = [state_of(member, "new" if is_upgrade else None) for member in members]
+        named = copies[0] if is_upgrade else environment.state
+        for name, facts in named.binaries.items():
+            path, binary = _move_here(Path(facts.path), target.origin), named.description.binaries.get(name)
+            running = {one.binaries[name].digest for one in copies if name in one.binaries}
+            if binary is not None and running - {read_digest(path, is_source=not binary.build)}:
+                yield os.path.relpath(path)
 
 
-def _read_digest(path: Path, *, is_source: bool) -> str:
-    """Return the digest of a file or directory build, or an empty string if it cannot be read."""
-    try:
-        return hash_content(list_build(path, is_source=is_source)) if path.is_dir() else digest_of(path)
-    except (OSError, NotReadable):
-        return ""
+def _move_here(path: Path, origin: DeploymentOrigin) -> Path:
+    """Return the path in this checkout that corresponds to one in the origin's, or the same path if there is none."""
+    real = path.parent.resolve() / path.name
+    if not origin.root or not real.is_relative_to(origin.root) or (root := _find_root(Path())) in ("", origin.root):
+        return path
+    moved = Path(root, real.relative_to(origin.root))
+    return moved if moved.exists() else path
+
+
+def _find_root(directory: Path) -> str:
+    return git_output(directory, "rev-parse", "--show-toplevel")

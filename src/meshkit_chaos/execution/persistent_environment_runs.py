@@ -27,6 +27,7 @@ from meshkit_chaos.environments.protocol import MustBeClaimed
 from meshkit_chaos.environments.state_directory import EnvironmentState, OpenRun, Quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentBusy, EnvironmentDirty, JournalDamaged, JournalUnwritable
 from meshkit_chaos.execution.busy_retry import retry_while_busy
+from meshkit_chaos.execution.deployment_origin import update_origin
 from meshkit_chaos.execution.environment_ids import (
     choose_environment_id,
     have_common_members,
@@ -84,6 +85,7 @@ class PersistentRunTarget:
             environment = self._load_environment()
             _require_clean(self._folder, environment_id)
             _require_clean_aliases(environment_id)
+            self.origin = update_origin(self._folder)
         except ChaosError:
             self.close()
             raise
@@ -116,7 +118,7 @@ class PersistentRunTarget:
         The environment's own commands were permitted when it was registered. Also raises CannotRun if a workload would write
         to a system that was not deployed here, unless that was allowed.
         """
-        require_upgrade_permission(scenarios, self.description, allowed=self._allow_upgrade)
+        require_upgrade_permission(scenarios, self.description, allowed=self._allow_upgrade, environment_id=self._id)
         writing = [workload.name for scenario in scenarios for workload in scenario.workloads if workload.writes]
         if writing and not self._allow_writes and not is_deployed(self.description):
             raise CannotRun(
@@ -293,7 +295,7 @@ def _register(
 
 def _lock_environment(folder: Path, wait: Duration) -> int:
     """Lock an environment's state directory, waiting up to ``wait``, and return the lock's file descriptor."""
-    return retry_while_busy(lambda: env_state.take_lease(folder, holder="another run of this user"), wait)
+    return retry_while_busy(lambda: env_state.take_lease(folder, holder="another run of this user, or its watchdog"), wait)
 
 
 def _require_clean(folder: Path, environment_id: str) -> None:

@@ -17,9 +17,9 @@ from meshkit_chaos.environments.persistent_registry import environment_folder, l
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import clear_unchecked_data, hold_lease, load_open_run, load_quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
+from meshkit_chaos.execution.deployment_origin import save_origin
 from meshkit_chaos.execution.environment_per_run import grant_commands
 from meshkit_chaos.execution.native_builds import pin_built_binaries
-from meshkit_chaos.execution.outdated_deployment import save_deployed_commit
 from meshkit_chaos.execution.persistent_environment_status import locate_members
 from meshkit_chaos.run.rollback_after_crash import mark_accepted
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -57,7 +57,7 @@ def deploy_persistent(
         )
         environment = load_driver(description).prepare_deployment(request)
         try:
-            save_deployed_commit(folder, description, built)
+            save_origin(folder, description, built)
             members = asyncio.run(_deploy_or_tear_down(environment))
         except (ChaosError, OSError):
             if not asyncio.run(_has_running_member(folder)):

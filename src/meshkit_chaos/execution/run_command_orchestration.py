@@ -38,7 +38,7 @@ from meshkit_chaos.execution.environment_per_run import (
     compute_environment_class,
 )
 from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
-from meshkit_chaos.execution.outdated_deployment import find_other_deployed_commit, find_outdated_binaries
+from meshkit_chaos.execution.outdated_deployment import as_in_this_checkout, mark_if_outdated
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget, attach_environment
 from meshkit_chaos.execution.report_file_writer import ReportedResults, report_results
 from meshkit_chaos.execution.run_progress_output import live_progress
@@ -52,7 +52,6 @@ from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.plan import fault_steps, seed_of_night
 from meshkit_chaos.plan.cordon_permission import require_cordon_permission
-from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -199,9 +198,8 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
     """Record how the checkout differs from the commit in a campaign's label, and watch it for later changes."""
     if not (tree := tree_hash(commit, Path())):
         return campaign
-    environment = run_target.description
-    deployed = find_other_deployed_commit(run_target.environment, tree) if isinstance(run_target, PersistentRunTarget) else ""
-    checkout = deployed or find_other_checkout(environment, commit, built)
+    environment = as_in_this_checkout(run_target) if isinstance(run_target, PersistentRunTarget) else run_target.description
+    checkout = find_other_checkout(environment, commit, built)
     checked_out_tree = tree_hash("HEAD", Path()) if checkout else tree
     with_settings = not is_ci_job(os.environ)
     changed = find_edited_sources(environment, checked_out_tree, with_settings=with_settings)
@@ -210,6 +208,7 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
     campaign = replace(
         campaign,
         tree=tree,
+        environment_file=portable_path(environment.path),
         named_files=named_files_digest(environment, commit),
         checkout=checkout,
         uncommitted=not checkout and has_uncommitted_sources(environment, commit),
@@ -217,9 +216,8 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
         edited_settings=warn_about_settings(tuple(sorted({*changed, *environment_files} - {*edited}))),
         edited_tests=find_edited_tests(campaign, checked_out_tree) if with_settings else (),
     )
-    # An upgrade is credited to the new version, whose copy is not among these binaries.
-    if isinstance(run_target, PersistentRunTarget) and not (edited or checkout or all(map(has_upgrade, campaign.scenarios))):
-        return replace(campaign, edited=find_outdated_binaries(run_target.environment))
+    if isinstance(run_target, PersistentRunTarget):
+        return mark_if_outdated(campaign, run_target)
     if edited or not isinstance(run_target, DeployedRunTarget):
         return campaign
     from meshkit_chaos.execution.checkout_watch import CheckoutWatch  # noqa: PLC0415  # start-up time

@@ -98,12 +98,13 @@ def _without_uncommitted_edits(evidence: Evidence, policy: Policy, sources: Scen
 def _without_other_checkouts(evidence: Evidence, sources: ScenarioSources, *, ignored: set[str]) -> Evidence:
     """Remove the results from a checkout of another commit, unless it differs only in files with the ``ignored`` names.
 
-    A commit that git does not know, such as a CI job's local version bump, is taken to be the build.
+    A commit that git does not know, such as a CI job's local version bump, is taken to be the build, unless an earlier
+    ``env up`` deployed it.
     """
     for name, results in evidence.tested.items():
         for result in (one for one in results if one.context.checkout and one.verdict in ("pass", "fail")):
-            changed = sources.changed_files(result.context.tree, result.context.checkout) or ()
-            if any(Path(path).name not in ignored for path in changed):
+            changed = sources.changed_files(result.context.tree, result.context.checkout)
+            if result.context.outdated if changed is None else any(Path(path).name not in ignored for path in changed):
                 used = f"binaries or files of commit {result.context.checkout[:12]}"
                 evidence = disown_results(evidence, name, (result,), used=used)
     return evidence

@@ -138,9 +138,15 @@ def same_binary_failure(result: PastScenario, what: str = "binaries") -> Attribu
 
 def ran_other_binaries(result: PastScenario, others: Iterable[PastScenario]) -> bool:
     """Return whether a result deployed other declared binaries than the ``others`` in its environment. False if unknown."""
-    place = (result.context.environment, cluster_of(result))
-    known = {_executable_digests(one) for one in others if (one.context.environment, cluster_of(one)) == place} - {frozenset()}
+    known = {_executable_digests(one) for one in others if _places(one) & _places(result)} - {frozenset()}
     return bool(known) and _executable_digests(result) not in {*known, frozenset()}
+
+
+def _places(result: PastScenario) -> set[tuple[str, str]]:
+    """Return a result's cluster with each name of its environment: the value of ``--env``, and the file behind it."""
+    context = result.context
+    file = (context.redeployed or context).environment or context.default_environment
+    return {(cluster_of(result), name) for name in (context.environment, file or context.environment)}
 
 
 def _executable_digests(result: PastScenario) -> frozenset[str]:

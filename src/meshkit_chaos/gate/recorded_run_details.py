@@ -39,7 +39,9 @@ def with_environment_files(evidence: Evidence, sources: ScenarioSources) -> Evid
         key = (result.context.environment, cluster_of(result), result.context.settings)
         if deployed.get(key) is None and (record := sources.recorded(result.invocation)):
             deployed[key] = record.environments.get(result.scenario)
-        return structs.replace(result, context=with_environment_file(result.context, deployed.get(key)))
+        if (environment := deployed.get(key)) and (redeployed := result.context.redeployed):
+            environment = structs.replace(environment, path=redeployed.environment)  # `env up` may have used another checkout
+        return structs.replace(result, context=with_environment_file(result.context, environment))
 
     return _map_results(evidence, resolve)
 

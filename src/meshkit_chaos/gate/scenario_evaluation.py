@@ -67,6 +67,7 @@ _UNTIL_ENOUGH: Final = "; the command stops at a failed run, so repeat it until 
 _RERUN_REMEDY: Final = "run it for this build, and import the results"
 _INTERRUPTIONS: Final = {"aborted": " (it was aborted)", "crashed": " (its runner crashed or was killed)"}
 _CLEAN_RUN_REMEDY: Final = "run it in a clean checkout of this build, and import the results"
+_REDEPLOY_REMEDY: Final = "run it on a new deployment of this build, and import the results"
 
 
 def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy) -> Item:
@@ -240,7 +241,9 @@ def _check_pass_of_other_build(case: RequiredScenario) -> Item | None:
         return _wrong_class_item(case, case.misplaced, lacks_suffix=False)
     if case.misplaced:
         remedy = _CLEAN_RUN_REMEDY
-        if any(one.context.edited_files for one in case.trail[:1]):
+        if any(one.context.outdated for one in case.trail[:1]):
+            remedy = _REDEPLOY_REMEDY
+        elif any(one.context.edited_files for one in case.trail[:1]):
             remedy = f"commit those files and test the new commit, or {remedy}"
         return _first_run_item(case, "other-subject", case.misplaced, remedy)
     if case.unpinned is None:
@@ -370,7 +373,8 @@ def _check_failures(case: RequiredScenario) -> Item | None:
             if bad and not case.own and (missing := _check_missing_result(case)) is not None and missing.commands:
                 remedy = f"{_FIX_REMEDY}; or, because an override needs a result for this build, first {_RERUN_REMEDY}"
                 if result.context.edited or result.context.checkout:
-                    remedy = f"{_CLEAN_RUN_REMEDY}; if that run deploys the same binaries, the failure then needs an override"
+                    remedy = _REDEPLOY_REMEDY if result.context.outdated else _CLEAN_RUN_REMEDY
+                    remedy += "; unless that run deploys other `binaries`, the failure then needs an override"
                 elif result.context.edited_settings:
                     remedy = f"{_CLEAN_RUN_REMEDY}; then override the failure, unless `binaries` contains those files"
                 item = make_item(case, "failed", sentence, remedy=remedy, commands=list(missing.commands), verdict="fail")
@@ -395,10 +399,13 @@ def _override_item(case: RequiredScenario, result: PastScenario, sentence: str, 
         commands = [rerun_command(case, runs=needed - done)]
     else:
         remedy = f"{_FIX_REMEDY}, or accept the result with an override, merge the override"
-        if result.context.edited_files:
+        if result.context.edited_files or result.context.outdated:
+            has_digests = any(run.executables for run in result.runs)
+            why = "that run deployed this build's binaries" if has_digests else "that run recorded no `binaries`"
+            cause = "the outdated files" if result.context.outdated else "the uncommitted changes"
             remedy = (
-                "that run deployed this build's binaries, so the gate cannot determine whether the uncommitted changes caused "
-                "the failure; if they did, accept the result with an override, merge the override"
+                f"{why}, so the gate cannot determine whether {cause} caused the failure; if they did, accept the result with "
+                "an override, merge the override"
             )
         remedy += case.merge_into and f" into {case.merge_into}"
         remedy += (

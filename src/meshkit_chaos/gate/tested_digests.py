@@ -22,9 +22,10 @@ def last_tested_digests(history: HistoryReader, commit: str) -> tuple[str, ...]:
 def committed_builds_first(results: Iterable[PastScenario]) -> list[PastScenario]:
     """Return the results that may have deployed their commit's binaries, without a developer's runs of edited source.
 
-    Runs from another commit's checkout come last, because that commit may or may not have the same code.
+    Runs on an outdated environment are left out too. Runs from another commit's checkout come last, because
+    that commit may or may not have the same code.
     """
-    committed = (one for one in results if not (one.context.is_experiment and one.context.edited))
+    committed = (one for one in results if not (one.context.outdated or (one.context.is_experiment and one.context.edited)))
     return sorted(committed, key=lambda one: bool(one.context.checkout))
 
 

@@ -118,6 +118,8 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The environment, Compose and configuration files with uncommitted settings. Empty for a CI job."""
     edited_tests: tuple[str, ...] = ()
     """The scenario file, environment files and scripts that had uncommitted changes. Empty for a CI job."""
+    outdated: bool = False
+    """Whether ``checkout`` or ``edited`` describes an earlier ``env up``, and not the working directory."""
     unseeded_settings: str = ""
     """What ``settings`` would be with the seed 0, if that differs: the seed chooses jitter and the order of rolling faults."""
 
@@ -153,10 +155,14 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
         """Return a short label for the files that are not the labelled commit's, or "" if this is no experiment."""
         if not self.is_experiment:
             return ""
-        return f"files of commit {self.checkout[:12]}" if self.checkout else "uncommitted changes"
+        if self.checkout:
+            return f"files of commit {self.checkout[:12]}"
+        return "outdated environment" if self.outdated else "uncommitted changes"
 
     def describe_edits(self) -> str:
         """Return a phrase that names the edited files."""
+        if self.outdated and self.edited and not self.checkout:
+            return f"another version of {format_list(map(repr, self.edited))} in the running environment"
         return f"uncommitted changes in {format_list(map(repr, self.edited_files or self.edited_tests))}"
 
     @property

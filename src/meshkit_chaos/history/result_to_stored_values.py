@@ -115,6 +115,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         edited=started.edited,
         edited_settings=started.edited_settings,
         edited_tests=started.edited_tests,
+        outdated=started.outdated,
         directory=started.directory,
         default_environment=started.environment_file if started.directory and "--env" not in options else "",
         shard=next((one.removeprefix("shard:") for one in started.selection if one.startswith("shard:")), ""),
@@ -253,8 +254,11 @@ A field at its default is left out of the digest, so that stored digests stay va
 
 def deployed_executables(record: Record) -> tuple[BinaryFacts, ...]:
     """Return the environment's binaries as verified at deployment, each once, sorted by name."""
-    members = members_under_test(record) or ()
-    found = {one.name: one for member in members for one in member.executables}
+    if (members := members_under_test(record)) is not None:
+        executables = [one for member in members for one in member.executables]
+    else:
+        executables = [one for _, taken in record.of(ev.FingerprintTaken) for one in taken.executables or ()]
+    found = {one.name: one for one in executables}
     return tuple(found[name] for name in sorted(found))
 
 

@@ -81,17 +81,21 @@ def _check_versions(upgrades: Iterable[InjectNode]) -> PlanRejection | None:
     return None
 
 
-def require_upgrade_permission(scenarios: Iterable[Scenario], running: EnvironmentDescription, *, allowed: bool) -> None:
+def require_upgrade_permission(
+    scenarios: Iterable[Scenario], running: EnvironmentDescription, *, allowed: bool, environment_id: str = ""
+) -> None:
     """Raise CannotRun if a scenario upgrades a system that is already running, and that is impossible or not allowed."""
     names = ", ".join(scenario.id for scenario in scenarios if has_upgrade(scenario))
     if not names or not running.upgrade:
         return
+    environment_id = environment_id or running.name
     if running.upgrade.old != UNCHANGED:
         raise CannotRun(
-            f"{names} must begin with the version in `upgrade.from`, but {running.name} is already running another one",
+            f"{names} must begin with the version in `upgrade.from`, but {environment_id} is already running another one",
             hint=f"run with --env {running.path}, or start the old version and name the new one in `upgrade.to`",
         )
     if not allowed:
         raise CannotRun(
-            f"{names} would upgrade {running.name}, which this run did not deploy", hint=f"add --allow-upgrade; {UPGRADE_RISK}"
+            f"{names} would upgrade {environment_id}, which this run did not deploy",
+            hint=f"add --allow-upgrade; {UPGRADE_RISK}",
         )

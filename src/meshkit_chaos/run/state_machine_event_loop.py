@@ -11,6 +11,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from functools import partial
 from typing import Any, Final
 
+from msgspec import UNSET
+
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.api_gateway_outage_detector import watch_gateway
 from meshkit_chaos.environments.protocol import (
@@ -383,13 +385,15 @@ class Engine:
     async def _take_fingerprint(self) -> None:
         """Record the state of all members before the first fault, and start detecting deaths."""
         await self._executor.versions.identify()
+        members = await self._environment.members() if self._plan.environment.binaries and not self._state.deploys else ()
+        executables = tuple({one.digest: one for member in members for one in member.executables}.values())
         self._before = await self._environment.observe()
         self._deaths = DeathDetector(self._before)
         scenario, live = self._plan.scenario, self._collector.live_indicators
         verified = (name for name in scenario.rollback.verify if live.last(name).state == "good")
         self._good_before = list(dict.fromkeys((*scenario.steady_state.indicators, *verified)))
         self._added_before = self._workloads.added_values()
-        self.emit(ev.FingerprintTaken(when="before", members=self._before), sync=True)
+        self.emit(ev.FingerprintTaken(when="before", members=self._before, executables=executables or UNSET), sync=True)
 
     async def _await_condition(self, node_id: str) -> None:
         """Wait until the indicator of an ``until`` step reaches the required state, and record whether it did in time."""

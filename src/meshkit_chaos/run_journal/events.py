@@ -148,10 +148,13 @@ class SteadyStateChecked(Event, frozen=True, kw_only=True, tag="steady-state.che
 
 
 class FingerprintTaken(Event, frozen=True, kw_only=True, tag="fingerprint.taken"):
-    """The state of every member, taken ``before`` the first fault or ``after`` the rollback."""
+    """The state of every member, taken ``before`` the first fault or ``after`` the rollback. ``executables``: the ``binaries``
+    that the members run, if ``env up`` deployed them.
+    """
 
     when: Literal["before", "after"]
     members: dict[str, MemberState]
+    executables: tuple[BinaryFacts, ...] | UnsetType = UNSET
 
 
 class TargetResolved(Event, frozen=True, kw_only=True, tag="target.resolved"):
