@@ -123,6 +123,29 @@ def test_a_fixed_image_beside_unchanged_binaries_is_a_new_build(tmp_path):
     assert project.result("gate", "check", "--subject=commit=HEAD")["open"]
 
 
+@pytest.mark.nightly
+@pytest.mark.parametrize(("file", "counts"), [("app/serve.sh", False), ("conf/a", False), ("tools/a", True)])
+def test_a_persistent_project_counts_only_for_the_image_and_mounts_that_it_runs(tmp_path, file, counts):
+    """The commit in the label is newer than `env up`."""
+    write_project(tmp_path / "files", TWO_MEMBER_MESH, "services: {node: {build: app, volumes: ['./conf:/conf:ro']}}")
+    files = {
+        "app/Dockerfile": 'FROM local/busybox\nCOPY serve.sh /\nCMD ["busybox", "sh", "/serve.sh"]',
+        "app/serve.sh": SERVE,
+        "conf/a": "1",
+        "tools/a": "1",
+        "chaos-gate.yaml": "{version: 1, match: commit, requirements: [{id: all, scenarios: [crash]}]}",
+    }
+    project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files)
+    project.result("env", "up", "mesh.yaml", "--name=lab")
+    try:
+        project.commit("Change", {file: files[file] + "\n# changed"})
+        project.result("run", "crash", "--env=lab", "--subject=commit=HEAD", "--out=results")
+    finally:
+        project.tool("env", "down", "lab")
+    project.result("history", "import", "results")
+    assert project.result("gate", "check", "--subject=commit=HEAD", code=0 if counts else 2)["open"] == counts
+
+
 @pytest.mark.parametrize(
     ("file", "is_used"),
     [
