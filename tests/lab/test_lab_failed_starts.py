@@ -55,3 +55,29 @@ def test_a_failed_start_fails_the_run_with_the_members_error(tmp_path, step, sec
     assert "dirty" not in stderr
     for report in (" ".join(stdout.split()), (out / "junit.xml").read_text(), (out / "report.html").read_text()):
         assert "panic: bad wal 42" in report
+
+
+@NIGHTLY
+def test_the_summary_of_repeated_runs_quotes_the_members_error(tmp_path):
+    """Only the second run fails, so the scenario's own reason is a count."""
+    restart = f"if [ -e {tmp_path}/again ]; then echo panic: bad wal; exit 1; fi; touch {tmp_path}/again"
+    script = f"if [ -e pid ]; then {restart}; fi; echo $$ > pid; exec sleep 300"
+    environment = {"version": 1, "name": "one", "kind": "process", "members": ["m"], "command": ["sh", "-c", script]}
+    (tmp_path / "one.yaml").write_text(yaml.safe_dump(environment | {"ready": ALIVE | {"within": "1s"}}))
+    scenario = {
+        "id": "again",
+        "title": "Start again",
+        "steady_state": {"indicators": ["alive"], "for": "3s"},
+        "steps": [{"fault": "kill", "hold": "2s", "target": {"names": ["m"]}}],
+        "objectives": [{"recover": "alive", "within": "3s"}],
+    }
+    file = {"version": 1, "environment": "one.yaml", "indicators": {"alive": {"probe": ALIVE}}, "scenarios": [scenario]}
+    (tmp_path / "file.yaml").write_text(yaml.safe_dump(file))
+    sandbox = Sandbox(tmp_path)
+    try:
+        options = (f"--file={tmp_path}/file.yaml", f"--out={tmp_path}/out", "--allow-commands", "--repeat=2", "--quiet")
+        code, stdout, _ = sandbox.command("run", *options)
+    finally:
+        sandbox.sweep()
+    summary = " ".join(stdout.split())
+    assert (code, "1 of 2 runs failed" in summary, "panic: bad wal" in summary) == (1, True, True), summary

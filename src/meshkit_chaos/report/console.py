@@ -13,6 +13,7 @@ from itertools import chain
 from typing import Final
 
 from meshkit_chaos.faults import lever_name
+from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Repetition, Verdict, VerdictName
 from meshkit_chaos.report.event_descriptions import EventDescription, describe_event, describe_targets, format_members
@@ -179,7 +180,7 @@ def _describe_other_objectives(runs: Sequence[Verdict], *, shown: str, failed: b
     """Return a line for each objective that the text ``shown`` leaves out, if it did not pass or it allowed a data loss.
 
     Otherwise a slow recovery would hide a data loss, or that the data could not be checked. Unless the scenario ``failed``,
-    only workloads are reported. So is a workload that passed without testing everything.
+    only workloads are reported. So are a workload that passed without testing everything, and a member's failed start.
     """
     lines: dict[str, str] = {}
     findings = [one for run in runs for one in run.findings if one.about == "objective" and not one.informational]
@@ -190,7 +191,9 @@ def _describe_other_objectives(runs: Sequence[Verdict], *, shown: str, failed: b
                 lines.setdefault(finding.id, f"{label}: {one_line(finding.sentence)}")
     for finding in (one for one in findings if one.verdict == "pass" and one.history and one.history.untested):
         lines.setdefault(finding.id, f"note: {one_line(finding.sentence)}")
-    already = {one.id for one in findings if one_line(one.sentence) in shown}
+    starts = [one for run in runs for one in run.findings if one.id.startswith(FAILED_START_PREFIX) and one.verdict == "fail"]
+    lines = {one.id: f"failed: {one_line(one.sentence)}" for one in starts[:1]} | lines
+    already = {one.id for one in (*findings, *starts) if one_line(one.sentence) in shown}
     return [line for name, line in lines.items() if name not in already]
 
 
