@@ -54,7 +54,7 @@ from meshkit_chaos.run.rollback_after_crash import (
     read_events,
     undo_run,
 )
-from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED
+from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED, NOT_RESTORED
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
 from meshkit_chaos.run_journal.completed_run_data import fault_windows
@@ -266,7 +266,9 @@ def _recover_run(
         return RecoveredRun(run=run, left=(error.message,), message="; ".join(filter(None, parts)))
     if outcome.left:
         hint = (
-            "; if the new build was deployed on purpose, add --accept"
+            ""  # that reason has its own advice
+            if any(one.startswith(NOT_RESTORED) for one in outcome.left)
+            else "; if the new build was deployed on purpose, add --accept"
             if any(one.endswith(BUILD_DIFFERENCES) for one in outcome.left)
             else "; recover again once that has settled or you have restored it, or add --accept to keep the change"
             if any(one.endswith(SETTING_DIFFERENCE) for one in outcome.left)

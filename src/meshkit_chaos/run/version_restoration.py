@@ -21,7 +21,7 @@ NOT_RESTORED: Final = "the first version could not be restored"
 BROKEN_BY_RESTORING: Final = "the first version runs again, but needs a repair and then `meshkit-chaos recover --accept`"
 DATA_NOT_CHECKED: Final = "the first version runs again, but its data was not checked, and the new version may have changed it"
 _POLL_INTERVAL_S: Final = 0.5
-_ADVICE: Final = "to keep the new version, use `meshkit-chaos recover --accept`"
+_ADVICE: Final = "to keep the new version, use `meshkit-chaos recover --accept --wait 5m`"
 
 
 def format_recover_command(environment_id: str, differences: Collection[str]) -> str:
