@@ -73,6 +73,33 @@ def test_an_edit_that_was_undone_after_env_up_does_not_count(team, gate, layout)
 
 
 @pytest.mark.nightly
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_an_edit_after_env_up_matters_only_if_members_read_it(team, gate, capsys, layout):
+    """The developer must not believe that the edit has passed."""
+    write_layout(layout, 1)
+    commit = team.push()
+    with running_lab():
+        write_layout(layout, 2)
+        assert run_on_lab(commit) == 0
+    has_copy = layout != "no binaries"
+    assert ("do not run your edits" in capsys.readouterr().err, gate(commit)["open"]) == (has_copy, has_copy)
+
+
+@pytest.mark.nightly
+def test_the_newest_rejected_pass_is_explained(team, gate):
+    """The developer has already acted on the first reason."""
+    write_layout("binaries", 1)
+    team.push()
+    with running_lab():
+        write_layout("binaries", 2)
+        commit = team.push()
+        assert run_on_lab(commit) == 0
+    write_layout("binaries", 3)
+    assert record(RUN + commit) == 0
+    assert "uncommitted changes" in gate(commit)["items"][0]["sentence"]
+
+
+@pytest.mark.nightly
 def test_settings_that_were_undone_after_env_up_do_not_count(team, gate):
     """The members still have the variable."""
     write_layout("binaries", 1)

@@ -53,11 +53,12 @@ def find_other_checkout(environment: EnvironmentDescription, commit: str, built:
     return source
 
 
-def has_uncommitted_sources(environment: EnvironmentDescription, commit: str) -> bool:
+def has_uncommitted_sources(environment: EnvironmentDescription, commit: str, *, with_binaries: bool = True) -> bool:
     """Return whether members may get files that ``commit`` does not have, and warn about them."""
     if not (tree := tree_hash(commit, Path())):
         return False
-    if edited := sorted({file for path in _source_paths(environment) for file in _find_uncommitted_source(path, tree)}):
+    sources = _source_paths(environment) if with_binaries else ()
+    if edited := sorted({file for path in sources for file in _find_uncommitted_source(path, tree)}):
         logger.warning(
             f"warning: this run is labelled commit={commit}, but its `binaries` have uncommitted changes: "
             f"{_format_paths(edited)}"

@@ -13,7 +13,7 @@ from meshkit_chaos.campaign.scenario_loop import Campaign
 from meshkit_chaos.environments.installed_versions import InstalledVersions
 from meshkit_chaos.environments.protocol import ChangesVersions
 from meshkit_chaos.environments.state_directory import EnvironmentState
-from meshkit_chaos.execution.checkout_mismatch import find_other_sources
+from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_other_sources
 from meshkit_chaos.execution.deployment_origin import DeploymentOrigin, list_versions, read_digest
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
 from meshkit_chaos.faults.member_action_types import Version
@@ -30,17 +30,29 @@ def as_in_this_checkout(target: PersistentRunTarget) -> EnvironmentDescription:
     return structs.replace(target.description, path=str(_move_here(Path(target.description.path), target.origin)))
 
 
+def has_known_copies(target: PersistentRunTarget) -> bool:
+    """Return whether the origin describes the source that the members got as copies, so that the checkout's is irrelevant."""
+    description = as_in_this_checkout(target)
+    is_built = any(one.build for one in description.binaries.values())
+    return bool(target.origin.root) and not is_built and _is_in_this_repository(description)
+
+
 def mark_if_outdated(campaign: Campaign, target: PersistentRunTarget) -> Campaign:
     """Record in a campaign that the members run another commit or other files than its label names, and warn about that."""
     origin, description = target.origin, as_in_this_checkout(target)
-    is_same_project = _find_root(Path(description.path).parent) == _find_root(Path())
+    is_same_project = _is_in_this_repository(description)
     if is_same_project and _is_other_commit(origin, description, campaign.tree):
         if origin.commit == campaign.checkout:  # as a new deployment would be, and already reported
             return campaign
         _warn(target, f"commit {origin.commit[:12]}")
         return replace(campaign, checkout=origin.commit, uncommitted=False, outdated=True)
     files = (*(_find_other_files(origin, campaign.tree) if is_same_project else ()), *_find_other_binaries(campaign, target))
-    if not files or campaign.edited or campaign.checkout or set(files).issubset(campaign.edited_settings):
+    if campaign.edited or campaign.checkout or (files and set(files).issubset(campaign.edited_settings)):
+        return campaign
+    if not files:
+        if unused := sorted({file for one in list_versions(description) for file in find_edited_sources(one, campaign.tree)}):
+            names = format_list(map(repr, unused))
+            logger.warning(f"warning: the members do not run your edits of {names}; to test them, start the environment again")
         return campaign
     _warn(target, f"another version of {format_list(map(repr, dict.fromkeys(files)))}")
     return replace(campaign, edited=tuple(dict.fromkeys(files)), outdated=True)
@@ -85,8 +97,14 @@ def _find_other_binaries(campaign: Campaign, target: PersistentRunTarget) -> Ite
         for name, facts in named.binaries.items():
             path, binary = _move_here(Path(facts.path), target.origin), named.description.binaries.get(name)
             running = {one.binaries[name].digest for one in copies if name in one.binaries}
-            if binary is not None and running - {read_digest(path, is_source=not binary.build)}:
+            if binary is None or (running == {facts.digest} and has_known_copies(target) and _is_tracked(path)):
+                continue
+            if running - {read_digest(path, is_source=not binary.build)}:
                 yield os.path.relpath(path)
+
+
+def _is_tracked(path: Path) -> bool:
+    return bool(git_output(Path(), "ls-files", "--", f":(literal){path.resolve()}"))
 
 
 def _move_here(path: Path, origin: DeploymentOrigin) -> Path:
@@ -96,6 +114,10 @@ def _move_here(path: Path, origin: DeploymentOrigin) -> Path:
         return path
     moved = Path(root, real.relative_to(origin.root))
     return moved if moved.exists() else path
+
+
+def _is_in_this_repository(description: EnvironmentDescription) -> bool:
+    return _find_root(Path(description.path).parent) == _find_root(Path())
 
 
 def _find_root(directory: Path) -> str:

@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -38,7 +39,7 @@ from meshkit_chaos.execution.environment_per_run import (
     compute_environment_class,
 )
 from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
-from meshkit_chaos.execution.outdated_deployment import as_in_this_checkout, mark_if_outdated
+from meshkit_chaos.execution.outdated_deployment import as_in_this_checkout, has_known_copies, mark_if_outdated
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget, attach_environment
 from meshkit_chaos.execution.report_file_writer import ReportedResults, report_results
 from meshkit_chaos.execution.run_progress_output import live_progress
@@ -202,8 +203,10 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
     checkout = find_other_checkout(environment, commit, built)
     checked_out_tree = tree_hash("HEAD", Path()) if checkout else tree
     with_settings = not is_ci_job(os.environ)
-    changed = find_edited_sources(environment, checked_out_tree, with_settings=with_settings)
-    edited = find_edited_sources(environment, checked_out_tree) if changed and with_settings else changed
+    with_binaries = not (isinstance(run_target, PersistentRunTarget) and has_known_copies(run_target))
+    find_edits = partial(find_edited_sources, environment, checked_out_tree, with_binaries=with_binaries)
+    changed = find_edits(with_settings=with_settings)
+    edited = find_edits() if changed and with_settings else changed
     environment_files = find_edited_environment_files(environment, checked_out_tree) if with_settings else ()
     campaign = replace(
         campaign,
@@ -211,7 +214,7 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
         environment_file=portable_path(environment.path),
         named_files=named_files_digest(environment, commit),
         checkout=checkout,
-        uncommitted=not checkout and has_uncommitted_sources(environment, commit),
+        uncommitted=not checkout and has_uncommitted_sources(environment, commit, with_binaries=with_binaries),
         edited=warn_about_edits(edited),
         edited_settings=warn_about_settings(tuple(sorted({*changed, *environment_files} - {*edited}))),
         edited_tests=find_edited_tests(campaign, checked_out_tree) if with_settings else (),

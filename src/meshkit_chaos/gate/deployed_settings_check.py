@@ -122,13 +122,15 @@ def disown_results(
     which = "a passing run does not count" if passes else "a failed run does not count as this build's own"
     tested = evidence.tested | {name: tuple(one for one in evidence.tested.get(name, ()) if one not in dropped)}
     trail = sorted(_unique_by_invocation((*dropped, *evidence.trail.get(name, ()))), key=lambda one: one.at, reverse=True)
+    if (at := max(one.at for one in dropped)) >= evidence.misplaced_at.get(name, at):  # the newest attempt is explained
+        misplaced = evidence.misplaced | {name: f"{which}, because it used {used}{detail}"}
+        evidence = structs.replace(evidence, misplaced=misplaced, misplaced_at=evidence.misplaced_at | {name: at})
     return structs.replace(
         evidence,
         tested={scenario: results for scenario, results in tested.items() if results},
         trail=evidence.trail | {name: tuple(trail)},
         nights=evidence.nights | {name: tuple(one for one in evidence.nights.get(name, ()) if one.invocation not in passes)},
         against=evidence.against | ({name: (*evidence.against.get(name, ()), *failures)} if failures else {}),
-        misplaced=evidence.misplaced | {name: f"{which}, because it used {used}{detail}"},
     )
 
 

@@ -129,6 +129,8 @@ class Evidence(Struct, frozen=True, kw_only=True):
     """By id, the last version of each required scenario that git no longer defines."""
     misplaced: dict[str, str] = {}
     """By scenario, why a pass that was recorded for the build tested another commit's settings."""
+    misplaced_at: dict[str, int] = {}
+    """By scenario, the time of the result that ``misplaced`` describes."""
     other_settings: tuple[str, ...] = ()
     """Notes on runs that count, although their settings differ from the build's environment file."""
     sharing: tuple[PastScenario, ...] = ()

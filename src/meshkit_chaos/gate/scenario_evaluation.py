@@ -374,7 +374,10 @@ def _check_failures(case: RequiredScenario) -> Item | None:
                 remedy = f"{_FIX_REMEDY}; or, because an override needs a result for this build, first {_RERUN_REMEDY}"
                 if result.context.edited or result.context.checkout:
                     remedy = _REDEPLOY_REMEDY if result.context.outdated else _CLEAN_RUN_REMEDY
-                    remedy += "; unless that run deploys other `binaries`, the failure then needs an override"
+                    if any(run.executables for run in result.runs):
+                        remedy += "; if that run deploys the same binaries, the failure then needs an override"
+                    else:
+                        remedy += "; then override the failure, because no `binaries` can show that it tested another build"
                 elif result.context.edited_settings:
                     remedy = f"{_CLEAN_RUN_REMEDY}; then override the failure, unless `binaries` contains those files"
                 item = make_item(case, "failed", sentence, remedy=remedy, commands=list(missing.commands), verdict="fail")
