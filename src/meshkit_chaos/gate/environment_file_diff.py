@@ -54,6 +54,7 @@ def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription)
     )
     own_setup, other_setup = ([(one.command, one.env) for one in side.clients if one.once] for side in (own, other))
     changed += ["clients"] * (own_setup != other_setup)
+    changed += ["upgrade.to"] * bool(own.upgrade and other.upgrade and own.upgrade.new != other.upgrade.new)
     return tuple(dict.fromkeys(changed))
 
 

@@ -25,6 +25,7 @@ from meshkit_chaos.gate.renamed_scenario_results import merge_renamed_results, w
 from meshkit_chaos.gate.scenario_filter_by_branch import candidate_branches, restrict_to_branch
 from meshkit_chaos.gate.separate_environments import with_listed_environments
 from meshkit_chaos.gate.untimed_failures import mark_untimed_failures
+from meshkit_chaos.gate.upgrade_version_check import check_upgrade_versions
 from meshkit_chaos.gate.weaker_run_reevaluation import reevaluate_weaker_runs
 from meshkit_chaos.history.data_model import HistoryReader
 from meshkit_chaos.history.working_directory_view import HistorySeenFrom
@@ -59,7 +60,7 @@ def evaluate_gate(
         evidence = with_ordered_baseline(evidence, policy, sources)
         evidence = with_environment_files(evidence, sources)
         evidence = check_run_settings(evidence, policy, sources, overrides_file=overrides.source)
-        evidence = without_outdated_upgrades(evidence, sources)
+        evidence = check_upgrade_versions(without_outdated_upgrades(evidence, sources), policy, sources)
         evidence = without_withdrawn_digest_matches(evidence, policy, subject, sources)
         evidence = restrict_to_branch(evidence, reader, policy, subject, sources)
         evidence = merge_renamed_results(evidence, reader, policy, subject, sources)

@@ -131,6 +131,8 @@ class RequiredScenario:
         if not self.requirement.simulated:  # the environment that the scenario file names may be a real one
             usable = [one for one in usable if not (one.simulated and one.context.environment)]
         siblings = (one for one in self.siblings if in_required_class(self.requirement, one))
+        if self.misplaced:  # a file that suits other scenarios may be the reason
+            siblings = (one for one in siblings if one.context.environment not in self.foreign_environments)
         earlier = [one for one in usable if in_required_class(self.requirement, one)]
         ranked = (*self.own, *usual_environment_first((*siblings, *usable), earlier))
         return tuple(one for one in ranked if self.environment in (None, self.environment_of(one)))

@@ -1,0 +1,89 @@
+"""Tests that the gate credits an upgrade to a commit only if that commit was the new version."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+from gate_commands import follow, record
+from source_directory_project import ENVIRONMENT, MAIN, RUN, SCENARIOS, write_project
+
+from meshkit_chaos.cli.app import run
+
+pytestmark = [pytest.mark.slow, pytest.mark.nightly]
+FROM_OLD = "upgrade: {from: {binaries: {app: old}}}\n"
+
+
+@pytest.fixture
+def outside(team, tmp_path):
+    """Write a project that upgrades from `old` to `app`, and return a third version that is outside the repository."""
+    write_project(broken="")
+    for folder in (Path("old"), Path("older"), tmp_path / "outside"):
+        shutil.copytree("app", folder)
+        (folder / "main.sh").write_text(f": {folder.name}\n{MAIN}")
+    Path("lab.yaml").write_text(ENVIRONMENT + FROM_OLD)
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS.replace("fault: kill", "fault: upgrade").replace(", hold: 1s", ""))
+    return tmp_path / "outside"
+
+
+@pytest.mark.parametrize("case", ["outside git", "tracked", "persistent", "in a subdirectory", "uncommitted"])
+def test_a_pass_that_starts_from_the_commit_does_not_count(team, gate, outside, case):
+    """The advised run opens the gate."""
+    file = Path("envs/live.yaml" if case == "in a subdirectory" else "live.yaml")
+    file.parent.mkdir(exist_ok=True)
+    text = ENVIRONMENT.replace("path: ", "path: ../") if case == "in a subdirectory" else ENVIRONMENT
+    text += f"upgrade: {{to: {{binaries: {{app: {'older' if case == 'tracked' else outside}}}}}}}\n"
+    if case != "uncommitted":
+        file.write_text(text)
+    commit = team.push()
+    file.write_text(text)
+    if case == "persistent":
+        assert run(["env", "up", str(file), "--allow-commands"]) == 0
+    try:
+        assert record(f"{RUN}{commit} --allow-upgrade --env={'lab' if case == 'persistent' else file}") == 0
+    finally:
+        run(["env", "down", "lab"])
+    decision = gate(commit)
+    assert (decision["open"], "because it used" in decision["items"][0]["sentence"]) == (False, True)
+    assert follow(decision) == 0
+    assert gate(commit)["open"]
+
+
+def test_the_advice_does_not_copy_that_file_from_another_scenario(team, gate, outside):
+    """The other scenario has no upgrade, so its pass counts."""
+    Path("live.yaml").write_text(f"{ENVIRONMENT}upgrade: {{to: {{binaries: {{app: {outside}}}}}}}\n")
+    with Path("chaos-scenarios.yaml").open("a") as file:
+        file.write(SCENARIOS.partition("scenarios:\n")[2].replace("id: killed", "id: other"))
+    commit = team.push()
+    assert record(f"{RUN}{commit} --env=live.yaml") == 0
+    (item,) = (one for one in gate(commit)["items"] if one.get("commands"))
+    assert record(item["commands"][0]) == 0
+    assert gate(commit)["open"]
+
+
+def test_an_uncommitted_new_version_does_not_count(team, gate, outside):
+    """The edit is in the scenario's own environment file."""
+    commit = team.push()
+    Path("lab.yaml").write_text(ENVIRONMENT + FROM_OLD.replace("{from:", f"{{to: {{binaries: {{app: {outside}}}}}, from:"))
+    assert record(RUN + commit) == 0
+    assert not gate(commit)["open"]
+
+
+@pytest.mark.parametrize(
+    ("file", "upgrade", "note"),
+    [
+        ("lab.yaml", FROM_OLD, ""),
+        ("other.yaml", FROM_OLD, ""),
+        ("other.yaml", FROM_OLD.replace("old}", "older}"), "another old version"),
+        ("lab.yaml", "upgrade: {to: {binaries: {app: OUTSIDE}}}\n", "cannot match with the commit"),
+    ],
+)
+def test_a_version_that_cannot_be_verified_gets_a_note(team, gate, outside, file, upgrade, note):
+    """A team may build the new version elsewhere, or test several old versions."""
+    Path(file).write_text(ENVIRONMENT + upgrade.replace("OUTSIDE", str(outside)))
+    commit = team.push()
+    assert record(f"{RUN}{commit} --env={file}") == 0
+    decision = gate(commit)
+    remarks = [one for one in decision["notes"] if " ran with " in one]
+    assert (decision["open"], [note in one for one in remarks]) == (True, [True] * bool(note))
