@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import shutil
+from itertools import product
 from pathlib import Path
 
 import pytest
 from gate_commands import follow, record
-from source_directory_project import ENVIRONMENT, MAIN, RUN, SCENARIOS, write_project
+from source_directory_project import BUG, ENVIRONMENT, MAIN, RUN, SCENARIOS, write_project
 
 from meshkit_chaos.cli.app import run
 
@@ -60,6 +61,67 @@ def test_the_advice_does_not_copy_that_file_from_another_scenario(team, gate, ou
     (item,) = (one for one in gate(commit)["items"] if one.get("commands"))
     assert record(item["commands"][0]) == 0
     assert gate(commit)["open"]
+
+
+def write_live_file(old):
+    text = ENVIRONMENT.replace("path: app", f"path: {old}")
+    Path("live.yaml").write_text(text + "upgrade: {to: {binaries: {app: app}}}\n")
+    with Path("chaos-scenarios.yaml").open("a") as file:
+        file.write(SCENARIOS.partition("scenarios:\n")[2].replace("id: killed", "id: plain"))
+
+
+@pytest.mark.parametrize(
+    ("old", "is_old_broken"), [*product(["tracked", "outside git", "worktree"], [False, True]), ("persistent", False)]
+)
+def test_a_scenario_without_an_upgrade_tests_only_the_old_version(team, gate, outside, capsys, old, is_old_broken):
+    """Neither its pass nor its failure is the commit's, but the upgrade in the same command is."""
+    folder = {"tracked": Path("older"), "outside git": outside}.get(old, outside.parent / "release/app")
+    code = f": release\n{BUG * is_old_broken}{MAIN}"
+    write_live_file(folder)
+    if old in ("worktree", "persistent"):
+        Path("app/main.sh").write_text(code)
+        team.push()
+        team.git("worktree", "add", "--quiet", "--detach", str(folder.parent))
+        Path("app/main.sh").write_text(MAIN)
+    else:
+        (folder / "main.sh").write_text(code)
+    commit = team.push()
+    if old == "persistent":
+        assert run(["env", "up", "live.yaml", "--allow-commands"]) == 0
+    try:
+        environment = "--env=lab --allow-upgrade" if old == "persistent" else "--env=live.yaml"
+        assert record(f"{RUN}{commit} {environment} killed") == 0
+        assert record(f"{RUN}{commit} {environment} plain") == is_old_broken
+    finally:
+        run(["env", "down", "lab"])
+    assert "uncommitted" not in capsys.readouterr().err
+    (item,) = (one for one in gate(commit)["items"] if one.get("commands"))
+    assert (item["scenario"], "only the version to upgrade to" in item["sentence"]) == ("plain", True)
+    assert record(item["commands"][0]) == 0
+    assert gate(commit)["open"]
+
+
+@pytest.mark.parametrize("is_equal", [False, True])
+def test_source_in_another_worktree_counts_only_if_it_is_equal(team, gate, tmp_path, is_equal):
+    """The scenario's own environment file names that worktree."""
+    write_project(broken="")
+    Path("lab.yaml").write_text(ENVIRONMENT.replace("path: app", f"path: {tmp_path}/release/app"))
+    team.push()
+    team.git("worktree", "add", "--quiet", "--detach", str(tmp_path / "release"))
+    Path("README.md" if is_equal else "app/main.sh").write_text("exit 1")
+    commit = team.push()
+    assert record(RUN + commit) == 0
+    assert gate(commit)["open"] == is_equal
+
+
+def test_a_required_file_that_starts_the_old_version_gets_a_note(team, gate, outside):
+    """The team has chosen that file for the scenario, and both versions are in the commit."""
+    write_live_file("old")
+    Path("live.yaml").replace("lab.yaml")
+    commit = team.push()
+    assert record(RUN + commit) == 0
+    decision = gate(commit)
+    assert (decision["open"], "plain ran with the first version in lab.yaml" in str(decision["notes"])) == (True, True)
 
 
 def test_an_uncommitted_new_version_does_not_count(team, gate, outside):

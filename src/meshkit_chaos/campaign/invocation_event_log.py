@@ -55,6 +55,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``edited_settings``: the environment, Compose and configuration files with uncommitted settings. Empty in a CI job.
     ``edited_tests``: the scenario file, environment files and ``scripts`` that have uncommitted changes. Empty in a CI job.
     ``outdated``: ``checkout`` or ``edited`` describes an earlier ``env up``, and not the working directory.
+    ``scenario_checkouts``: like ``checkout``, for the scenarios whose ``binaries`` lie in a checkout of another commit.
     ``repeat``: the value of ``--repeat``, or 0. ``spread``: the value of ``--spread`` in ns, or 0.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
@@ -88,6 +89,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     edited_settings: tuple[str, ...] = ()
     edited_tests: tuple[str, ...] = ()
     outdated: bool = False
+    scenario_checkouts: dict[str, str] = {}
     repeat: int = 0
     spread: int = 0
 

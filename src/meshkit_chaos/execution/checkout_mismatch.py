@@ -18,6 +18,7 @@ from meshkit_chaos.commit_builds.untracked_files import list_untracked, select_p
 from meshkit_chaos.commit_builds.version_stamps import has_only_stamps
 from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
 from meshkit_chaos.environments.scenario_scripts import read_script_digests
+from meshkit_chaos.environments.version_overrides import at_version
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.edited_settings import is_configuration
 from meshkit_chaos.execution.native_builds import read_build_report
@@ -27,9 +28,11 @@ from meshkit_chaos.gate.system_inputs import list_named_paths, named_files_diges
 from meshkit_chaos.git import git_output, run_git
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.directory_content import find_ignored_paths
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
+from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.text_formatting import format_list
 
 _YAML: Final = (".yaml", ".yml")
@@ -53,11 +56,47 @@ def find_other_checkout(environment: EnvironmentDescription, commit: str, built:
     return source
 
 
+def find_checkouts_under_binaries(
+    environment: EnvironmentDescription, scenarios: Sequence[Scenario], tree: str
+) -> dict[str, str]:
+    """Return, by scenario, the commit of another checkout whose source all members run instead of a tree's, with a warning."""
+    found: dict[str, str] = {}
+    for is_upgrade in sorted(set(map(has_upgrade, scenarios))):
+        version = at_version(environment, "new") if is_upgrade else environment
+        names = [one.id for one in scenarios if has_upgrade(one) == is_upgrade]
+        for path in _shared_source_paths(version):
+            if commit := _find_differing_checkout(path, tree):
+                logger.warning(
+                    f"warning: the gate will not credit a pass of {format_list(names)} to the labelled commit, because the "
+                    f"members run {_format_paths([path])}, which is in a checkout of commit {commit[:12]}"
+                )
+                found |= dict.fromkeys(names, commit)
+                break
+    return found
+
+
+def _shared_source_paths(environment: EnvironmentDescription) -> list[Path]:
+    """Return the source that every member uses. A single member or a client may run another version on purpose."""
+    sources = {name: one for name, one in environment.binaries.items() if not one.build}
+    shared = (one for name, one in sources.items() if all(name in binaries_used_by(member) for member in environment.members))
+    return [(Path(environment.path).parent / expand_variables(environment, one.path)).resolve() for one in shared]
+
+
+def _find_differing_checkout(path: Path, tree: str) -> str:
+    """Return the commit of another checkout of this project that has a path, if the path differs in a tree."""
+    folder = path if path.is_dir() else path.parent
+    root = git_output(folder, "rev-parse", "--show-toplevel")
+    if not root or Path(root).resolve() == _find_root() or not tree_hash(commit := full_hash("HEAD", folder), Path()):
+        return ""
+    pathspec = f":(literal){path.relative_to(Path(root).resolve())}"
+    return commit if run_git(_find_root(), "diff", "--quiet", commit, tree, "--", pathspec).returncode == 1 else ""
+
+
 def has_uncommitted_sources(environment: EnvironmentDescription, commit: str, *, with_binaries: bool = True) -> bool:
     """Return whether members may get files that ``commit`` does not have, and warn about them."""
     if not (tree := tree_hash(commit, Path())):
         return False
-    sources = _source_paths(environment) if with_binaries else ()
+    sources = [path for path in _source_paths(environment) if with_binaries and not _find_differing_checkout(path, tree)]
     if edited := sorted({file for path in sources for file in _find_uncommitted_source(path, tree)}):
         logger.warning(
             f"warning: this run is labelled commit={commit}, but its `binaries` have uncommitted changes: "

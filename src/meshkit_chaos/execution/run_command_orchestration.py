@@ -23,6 +23,7 @@ from meshkit_chaos.environments.persistent_registry import environment_folder, l
 from meshkit_chaos.environments.shared_template_variables import merged_vars
 from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
 from meshkit_chaos.execution.checkout_mismatch import (
+    find_checkouts_under_binaries,
     find_edited_sources,
     find_edited_tests,
     find_other_checkout,
@@ -214,6 +215,7 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
         environment_file=portable_path(environment.path),
         named_files=named_files_digest(environment, commit),
         checkout=checkout,
+        scenario_checkouts=find_checkouts_under_binaries(environment, campaign.scenarios, tree),
         uncommitted=not checkout and has_uncommitted_sources(environment, commit, with_binaries=with_binaries),
         edited=warn_about_edits(edited),
         edited_settings=warn_about_settings(tuple(sorted({*changed, *environment_files} - {*edited}))),

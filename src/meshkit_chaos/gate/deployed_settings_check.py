@@ -50,7 +50,7 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
     evidence = without_failures_of_other_binaries(evidence)
     notes: dict[str, list[str]] = {}
     for name, results in evidence.tested.items():
-        samples = {_settings_key(one): one for one in reversed(results) if one.runs}
+        samples = {settings_key(one): one for one in reversed(results) if one.runs}
         for key, sample in samples.items():
             if (run := _compare_settings(evidence, sources, sample, listed=policy.environments.paths)) is None:
                 defined = files.find(evidence.stands_for.get(name, name))
@@ -59,7 +59,7 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
                         name
                     )
                 continue
-            dropped = tuple(one for one in results if one.verdict in ("pass", "fail") and _settings_key(one) == key)
+            dropped = tuple(one for one in results if one.verdict in ("pass", "fail") and settings_key(one) == key)
             if dropped and (source := run.source_of_settings(sources)):
                 detail = f", which differ from this build's {run.own.path} in: {format_list(run.changed)}"
                 evidence = disown_results(evidence, name, dropped, used=f"the settings in {source}", detail=detail)
@@ -72,7 +72,9 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
     return structs.replace(
         evidence,
         other_settings=(*evidence.other_settings, *remarks),
-        foreign_environments=frozenset(_foreign_environment_paths(evidence, sources, chain(*evidence.trail.values()))),
+        foreign_environments=evidence.foreign_environments.union(
+            _foreign_environment_paths(evidence, sources, chain(*evidence.trail.values()))
+        ),
     )
 
 
@@ -172,7 +174,7 @@ def _foreign_environment_paths(evidence: Evidence, sources: ScenarioSources, res
             yield path
 
 
-def _settings_key(result: PastScenario) -> tuple[str, tuple[str, ...]]:
+def settings_key(result: PastScenario) -> tuple[str, tuple[str, ...]]:
     """Return a key that is equal for results that ran with the same settings and options.
 
     Only one run record per key must then be read.

@@ -28,6 +28,13 @@ def without_failures_of_other_binaries(evidence: Evidence) -> Evidence:
     return _without_failures(evidence, cleared, because="it ran other binaries than this commit's")
 
 
+def without_failures_of_old_version(evidence: Evidence, name: str, results: Sequence[PastScenario]) -> Evidence:
+    """Remove the failures among ``results``, which never upgraded to the build, once a clean run has had other digests."""
+    clean = [one for one in evidence.tested.get(name, ()) if not _used_other_files(one)]
+    failed = [one for one in results if one.verdict == "fail" and ran_other_binaries(one, clean, anywhere=True)]
+    return _without_failures(evidence, {name: failed}, because="it ran other binaries than this commit's")
+
+
 def without_harder_experiments(evidence: Evidence, sources: ScenarioSources) -> Evidence:
     """Remove each failure that met the required time limits or injected another fault, if its scenario was not committed."""
     cleared = {}
@@ -51,7 +58,9 @@ def _without_failures(evidence: Evidence, cleared: Mapping[str, Sequence[PastSce
     if not any(cleared.values()):
         return evidence
     tested = {name: tuple(one for one in ones if one not in cleared.get(name, ())) for name, ones in evidence.tested.items()}
-    against = {name: tuple(one for one in ones if one.result not in cleared[name]) for name, ones in evidence.against.items()}
+    against = {
+        name: tuple(one for one in ones if one.result not in cleared.get(name, ())) for name, ones in evidence.against.items()
+    }
     remarks = (
         f"{name} failed at {format_utc_minute(one.at)} with {_describe_files(one)}; that failure does not count, "
         f"because {because}"
@@ -69,4 +78,4 @@ def _without_failures(evidence: Evidence, cleared: Mapping[str, Sequence[PastSce
 def _describe_files(result: PastScenario) -> str:
     if result.context.checkout and not result.context.edited_files:
         return f"the files of commit {result.context.checkout[:12]}"
-    return result.context.describe_edits()
+    return result.context.describe_edits() if result.context.edited_files or result.context.edited_tests else "the old version"

@@ -136,9 +136,12 @@ def same_binary_failure(result: PastScenario, what: str = "binaries") -> Attribu
     )
 
 
-def ran_other_binaries(result: PastScenario, others: Iterable[PastScenario]) -> bool:
-    """Return whether a result deployed other declared binaries than the ``others`` in its environment. False if unknown."""
-    known = {_executable_digests(one) for one in others if _places(one) & _places(result)} - {frozenset()}
+def ran_other_binaries(result: PastScenario, others: Iterable[PastScenario], *, anywhere: bool = False) -> bool:
+    """Return whether a result deployed other declared binaries than the ``others`` in its environment, or ``anywhere``.
+
+    Return False if that is unknown.
+    """
+    known = {_executable_digests(one) for one in others if anywhere or _places(one) & _places(result)} - {frozenset()}
     return bool(known) and _executable_digests(result) not in {*known, frozenset()}
 
 

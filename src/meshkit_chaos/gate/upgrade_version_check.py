@@ -1,4 +1,4 @@
-"""The check that an upgrade went to the build, and came from the version that the required scenario names."""
+"""The check that a run in an environment with two versions tested the one that is the build."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from collections.abc import Iterator
 from msgspec import structs
 
 from meshkit_chaos.environments.version_overrides import settings_of
-from meshkit_chaos.gate.deployed_settings_check import disown_results
+from meshkit_chaos.gate.deployed_settings_check import disown_results, settings_key
 from meshkit_chaos.gate.environment_file_diff import without_run_options
 from meshkit_chaos.gate.evidence_collection import Evidence
+from meshkit_chaos.gate.experiment_failures import without_failures_of_old_version
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.history.data_model import PastScenario
@@ -24,32 +25,41 @@ from meshkit_chaos.text_formatting import format_list
 
 
 def check_upgrade_versions(evidence: Evidence, policy: Policy, sources: ScenarioSources) -> Evidence:
-    """Disown the results in which the build was only the old version, and add a remark on versions that are doubtful.
+    """Disown the results that tested the other one of an environment's two versions, and remark on doubtful versions.
 
-    With ``match: digest``, the new version's digest already decides which build a result belongs to.
+    An upgrade tests the new version, and any other scenario the first one. With ``match: digest``, the tested version's
+    digest already decides which build a result belongs to.
     """
     for name, results in evidence.tested.items() if policy.match == "commit" else ():
-        for result in filter(_may_be_upgrade, results):
-            record = sources.recorded(result.invocation)
-            if record is None or (ran := record.environments.get(result.scenario)) is None or not ran.upgrade:
-                continue
-            if result.scenario not in record.scenarios or not has_upgrade(record.scenarios[result.scenario]):
-                continue
-            required = _find_required_environments(evidence, policy, sources, result, ran)
-            if required and all(_starts_from_build(ran, one) for one in required):
-                used = f"this build only as the old version, unlike {required[0].path}"
-                evidence = disown_results(evidence, name, (result,), used=used)
-                foreign = evidence.foreign_environments | {result.context.environment} - {""}
-                evidence = structs.replace(evidence, foreign_environments=foreign)
-            else:
-                notes = (f"{name} ran with {doubt}" for doubt in _describe_doubts(ran, required))
-                evidence = structs.replace(evidence, other_settings=tuple(dict.fromkeys((*evidence.other_settings, *notes))))
+        groups: dict[object, list[PastScenario]] = {}
+        for result in (one for one in results if one.runs and one.verdict in ("pass", "fail")):
+            groups.setdefault(settings_key(result), []).append(result)
+        for group in groups.values():
+            evidence = _check_results(evidence, policy, sources, name, tuple(group))
     return evidence
 
 
-def _may_be_upgrade(result: PastScenario) -> bool:
-    """Return whether a result's record must be read. A failed upgrade may not have taken effect."""
-    return result.verdict == "fail" or (result.verdict == "pass" and any("upgrade" in run.faults for run in result.runs))
+def _check_results(
+    evidence: Evidence, policy: Policy, sources: ScenarioSources, name: str, results: tuple[PastScenario, ...]
+) -> Evidence:
+    """Check results of the scenario ``name`` that ran with the same settings."""
+    sample = results[0]
+    record = sources.recorded(sample.invocation)
+    if record is None or sample.scenario not in record.scenarios:
+        return evidence
+    if (ran := record.environments.get(sample.scenario)) is None or not ran.upgrade:
+        return evidence
+    is_upgrade = has_upgrade(record.scenarios[sample.scenario])
+    required = _find_required_environments(evidence, policy, sources, sample, ran)
+    tests_other_version = _starts_from_build if is_upgrade else _only_upgrades_to_build
+    if not required or not all(tests_other_version(ran, one) for one in required):
+        notes = (f"{name} ran with {doubt}" for doubt in _describe_doubts(ran, required, is_upgrade=is_upgrade))
+        return structs.replace(evidence, other_settings=tuple(dict.fromkeys((*evidence.other_settings, *notes))))
+    role = "the old version" if is_upgrade else "the version to upgrade to"
+    evidence = disown_results(evidence, name, results, used=f"{ran.path}, in which this build is only {role}")
+    foreign = evidence.foreign_environments | {sample.context.environment} - {""}
+    evidence = structs.replace(evidence, foreign_environments=foreign)
+    return evidence if is_upgrade else without_failures_of_old_version(evidence, name, results)
 
 
 def _find_required_environments(
@@ -60,12 +70,12 @@ def _find_required_environments(
     paths = [one.built_environment for one in (evidence.files.defined if evidence.files else ()) if one.scenario.id in names]
     if cluster_of(result) or path in policy.environments.paths or not any(paths):
         paths = [path]
-    return [one for one in map(sources.own_environment, filter(None, dict.fromkeys(paths))) if one and one.upgrade]
+    return [one for one in map(sources.own_environment, filter(None, dict.fromkeys(paths))) if one is not None]
 
 
 def _starts_from_build(ran: EnvironmentDescription, required: EnvironmentDescription) -> bool:
     """Return whether a run deployed what the required file upgrades to, and then replaced it."""
-    if settings_of(required, "new") != UNCHANGED or settings_of(ran, "old") != UNCHANGED:
+    if not required.upgrade or settings_of(required, "new") != UNCHANGED or settings_of(ran, "old") != UNCHANGED:
         return False
     own, used, new = _binary_paths(required), _binary_paths(without_run_options(ran, required)), settings_of(ran, "new")
     if new.binaries:
@@ -73,13 +83,24 @@ def _starts_from_build(ran: EnvironmentDescription, required: EnvironmentDescrip
     return new != UNCHANGED and (own, required.kind, required.settings) == (used, ran.kind, ran.settings)
 
 
-def _describe_doubts(ran: EnvironmentDescription, required: list[EnvironmentDescription]) -> Iterator[str]:
-    """Describe a new version that git does not have, and an old version other than the required one."""
+def _only_upgrades_to_build(ran: EnvironmentDescription, required: EnvironmentDescription) -> bool:
+    """Return whether a run's file names the required file's binaries under ``upgrade.to``, and starts other ones."""
+    new, first = settings_of(ran, "new"), _binary_paths(ran)
+    upgraded = structs.replace(ran, vars=ran.vars | new.vars)
+    paths = {name: _locate(upgraded, new.binaries.get(name, binary.path)) for name, binary in ran.binaries.items()}
+    return any(own == paths.get(name) != first.get(name) for name, own in _binary_paths(required).items())
+
+
+def _describe_doubts(ran: EnvironmentDescription, required: list[EnvironmentDescription], *, is_upgrade: bool) -> Iterator[str]:
+    """Describe a new version that did not run or that git does not have, and an old version other than the required one."""
     old, new = settings_of(ran, "old"), settings_of(ran, "new")
+    if not is_upgrade:
+        yield from [f"the first version in {ran.path}, and not the one under `upgrade.to`"] * (new != UNCHANGED)
+        return
     outside = [path for path in new.binaries.values() if _locate(ran, path).startswith(("/", "../"))]
     if unknown := [*outside, *filter(None, [new.image])]:
         yield f"the new version {format_list(unknown)}, which the gate cannot match with the commit"
-    wanted = [settings_of(one, "old") for one in required]
+    wanted = [settings_of(one, "old") for one in required if one.upgrade]
     if wanted and not any(one == old or (one.release and old.release) for one in wanted):
         yield f"another old version than `upgrade.from` in {required[0].path}"
 

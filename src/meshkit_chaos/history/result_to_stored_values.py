@@ -99,6 +99,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
     If the invocation log has no options, ``--env`` is taken from the run's plan.
     """
     environment = record.started.plan.environment if record is not None and record.started is not None else None
+    scenario = record.started.plan.scenario.id if record is not None and record.started is not None else ""
     options = started.options
     if options is None:
         options = ("--env", environment.path) if environment is not None and environment.path else ()
@@ -110,7 +111,7 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         ci_run=started.ci_run,
         tree=started.tree,
         named_files=started.named_files,
-        checkout=started.checkout,
+        checkout=started.checkout or started.scenario_checkouts.get(scenario, ""),
         uncommitted=started.uncommitted,
         edited=started.edited,
         edited_settings=started.edited_settings,
