@@ -164,6 +164,19 @@ def test_bisect_names_what_it_has_searched_in_vain(tmp_path, monkeypatch):
     assert ("a failed on main" in error, "with --branch" in error) == (True, True)
 
 
+def test_a_good_commit_is_not_paired_with_a_failure_on_another_branch(tmp_path, monkeypatch):
+    """The search ends at HEAD instead, which here is the good commit itself."""
+    start_repository(tmp_path, monkeypatch)
+    git("switch", "--create", "feature")
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    commit_and_push()
+    imported_run(branch="feature")
+    git("switch", "main")
+    Path("README.md").write_text("More")
+    commit_and_push()
+    assert "are both" in command("bisect", "a", "--good=HEAD").err
+
+
 def test_the_ancestry_comes_from_the_checkout(tmp_path, monkeypatch):
     """A branch's first run fails, and then the developer tries the commit at which the branch began."""
     good = start_repository(tmp_path, monkeypatch)

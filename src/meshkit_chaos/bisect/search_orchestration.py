@@ -55,12 +55,12 @@ class BisectOptions:
 
 
 def find_failed_night(
-    options: CommitOptions, name: str | None, *, history: str, branch: str | None, new: bool
+    options: CommitOptions, name: str | None, *, history: str, branch: str | None, new: bool, good: str | None = None
 ) -> RecordedFailure | None:
     """Find a failed nightly run in the history whose cause can be searched with bisect, or return None.
 
     With ``new``, only a failure that directly follows a pass counts. A scenario that is requested by ``name`` may have passed
-    since, because a rare failure does not occur in every nightly run.
+    since, because a rare failure does not occur in every nightly run. With ``good``, other branches are left out.
     """
     from meshkit_chaos.bisect.inputs_from_history import find_recorded_failures  # noqa: PLC0415  # only needed with a history
 
@@ -75,9 +75,16 @@ def find_failed_night(
             list_ancestors=cache(partial(_list_ancestors, options.source or options.file.parent)),
         )
     nights = [night for night in found if (night.first if new else night.current or name)]
+    nights = [night for night in nights if not good or _is_in_line_with(options, night, good)]
     if len(nights) > 1:
         logger.info(f"also failing, but not part of this search: {format_list(night.failed.scenario for night in nights[1:])}")
     return next(iter(nights), None)
+
+
+def _is_in_line_with(options: CommitOptions, failure: RecordedFailure, good: str) -> bool:
+    """Return whether a recorded failure's commit is an ancestor or a descendant of ``good``. True if unknown."""
+    failed, passed = (_list_ancestors(options.source or options.file.parent, one) for one in (failure.bad, good))
+    return not (failed and passed) or failed[0] in passed or passed[0] in failed
 
 
 def _list_ancestors(folder: Path, commit: str) -> list[str]:

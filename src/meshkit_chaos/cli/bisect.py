@@ -32,6 +32,7 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.slo import Ratio
 
+_NO_GOOD_HINT: Final = "pass one with --good, or pass a history of runs with --history"
 _EXIT_UNFINISHED: Final = 2
 
 
@@ -166,9 +167,9 @@ def bisect_command(
     is_optional = history == str(default_history) or (good is not None and history == os.environ.get(HISTORY_VARIABLE))
     has_history = not is_optional or "://" in history or Path(history).exists()
     if good is None and not has_history:
-        hint = "pass one with --good, or pass a history of runs with --history"
-        raise UsageError("bisect needs a commit on which the scenario passes", hint=hint)
-    night = find_failed_night(options, name, history=history, branch=branch, new=new) if has_history else None
+        raise UsageError("bisect needs a commit on which the scenario passes", hint=_NO_GOOD_HINT)
+    line = None if bad or branch or new else good
+    night = find_failed_night(options, name, history=history, branch=branch, new=new, good=line) if has_history else None
     if night is None and (good is None or new):
         logger.warning(_describe_nothing_to_search(name, options.file, new=new))
         if form == "json":
