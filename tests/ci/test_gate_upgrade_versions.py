@@ -13,6 +13,7 @@ from source_directory_project import BUG, ENVIRONMENT, MAIN, RUN, SCENARIOS, wri
 from meshkit_chaos.cli.app import run
 
 pytestmark = [pytest.mark.slow, pytest.mark.nightly]
+TO_APP = "upgrade: {to: {binaries: {app: app}}}\n"
 FROM_OLD = "upgrade: {from: {binaries: {app: old}}}\n"
 
 
@@ -65,7 +66,7 @@ def test_the_advice_does_not_copy_that_file_from_another_scenario(team, gate, ou
 
 def write_live_file(old):
     text = ENVIRONMENT.replace("path: app", f"path: {old}")
-    Path("live.yaml").write_text(text + "upgrade: {to: {binaries: {app: app}}}\n")
+    Path("live.yaml").write_text(text + TO_APP)
     with Path("chaos-scenarios.yaml").open("a") as file:
         file.write(SCENARIOS.partition("scenarios:\n")[2].replace("id: killed", "id: plain"))
 
@@ -122,6 +123,36 @@ def test_a_required_file_that_starts_the_old_version_gets_a_note(team, gate, out
     assert record(RUN + commit) == 0
     decision = gate(commit)
     assert (decision["open"], "plain ran with the first version in lab.yaml" in str(decision["notes"])) == (True, True)
+
+
+@pytest.mark.parametrize("is_persistent", [False, True])
+@pytest.mark.parametrize(("old", "counts"), [("HEAD~3", True), ("HEAD~2", True), ("HEAD~1", False)])
+def test_an_old_version_in_a_worktree_must_have_the_releases_source(
+    team, gate, tmp_path, monkeypatch, old, counts, is_persistent
+):
+    """The commit after the release only changes the README. A later commit's advice never names that worktree's file."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    write_project(broken="")
+    Path("lab.yaml").write_text(ENVIRONMENT + "upgrade: {from: last-release}\n")
+    Path("live.yaml").write_text(ENVIRONMENT.replace("path: app", f"path: {tmp_path}/release/app") + TO_APP)
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS.replace("fault: kill", "fault: upgrade").replace(", hold: 1s", ""))
+    team.git("tag", "v1.0.0", team.push())
+    for number, file in enumerate(("README.md", "app/main.sh", "app/main.sh")):
+        Path(file).write_text(f": {number}\n{MAIN}")
+        commit = team.push()
+    team.git("worktree", "add", "--quiet", "--detach", str(tmp_path / "release"), old)
+    if is_persistent:
+        assert run(["env", "up", "live.yaml", "--allow-commands"]) == 0
+        team.git("-C", str(tmp_path / "release"), "checkout", "--quiet", "v1.0.0")  # too late for the members
+    try:
+        assert record(f"{RUN}{commit} --allow-upgrade --env={'lab' if is_persistent else 'live.yaml'}") == 0
+    finally:
+        run(["env", "down", "lab"])
+    decision = gate(commit)
+    assert (decision["open"], "last release is v1.0.0" in str(decision)) == (counts, not counts)
+    assert "another old version" not in str(decision)
+    Path("app/main.sh").write_text(f": later\n{MAIN}")
+    assert "live.yaml" not in gate(team.push())["items"][0]["commands"][0]
 
 
 def test_an_uncommitted_new_version_does_not_count(team, gate, outside):

@@ -56,6 +56,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``edited_tests``: the scenario file, environment files and ``scripts`` that have uncommitted changes. Empty in a CI job.
     ``outdated``: ``checkout`` or ``edited`` describes an earlier ``env up``, and not the working directory.
     ``scenario_checkouts``: like ``checkout``, for the scenarios whose ``binaries`` lie in a checkout of another commit.
+    ``old_commit``: the commit of an upgrade's old version, if its ``binaries`` lie in another checkout.
     ``repeat``: the value of ``--repeat``, or 0. ``spread``: the value of ``--spread`` in ns, or 0.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
@@ -89,6 +90,7 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     edited_settings: tuple[str, ...] = ()
     edited_tests: tuple[str, ...] = ()
     outdated: bool = False
+    old_commit: str = ""
     scenario_checkouts: dict[str, str] = {}
     repeat: int = 0
     spread: int = 0

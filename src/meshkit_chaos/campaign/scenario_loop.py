@@ -93,7 +93,7 @@ class Campaign:
     ``stop_reason`` is called before each run, and returns a reason to stop or an empty string. ``previous_ids`` maps the id of
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
     chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
-    ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``scenario_checkouts``, ``uncommitted``, ``edited``,
+    ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``scenario_checkouts``, ``old_commit``, ``uncommitted``, ``edited``,
     ``edited_settings``, ``edited_tests``, ``outdated``, ``repeat``, ``spread``, ``directory`` and ``environment_file`` are only
     recorded in ``InvocationStarted``, and the result of ``find_edits`` in ``RunEnded``.
     """
@@ -129,6 +129,7 @@ class Campaign:
     edited_settings: tuple[str, ...] = ()
     edited_tests: tuple[str, ...] = ()
     outdated: bool = False
+    old_commit: str = ""
     scenario_checkouts: Mapping[str, str] = field(default_factory=dict)
     repeat: int = 0
     spread: int = 0
@@ -181,6 +182,7 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         edited_settings=campaign.edited_settings,
         edited_tests=campaign.edited_tests,
         outdated=campaign.outdated,
+        old_commit=campaign.old_commit,
         scenario_checkouts=dict(campaign.scenario_checkouts),
         repeat=campaign.repeat,
         spread=campaign.spread,

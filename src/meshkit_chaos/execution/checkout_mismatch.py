@@ -67,12 +67,23 @@ def find_checkouts_under_binaries(
         for path in _shared_source_paths(version):
             if commit := _find_differing_checkout(path, tree):
                 logger.warning(
-                    f"warning: the gate will not credit a pass of {format_list(names)} to the labelled commit, because the "
-                    f"members run {_format_paths([path])}, which is in a checkout of commit {commit[:12]}"
+                    f"warning: the gate will not credit a pass of {format_list(names)} to the labelled commit, because "
+                    f"`binaries` names {_format_paths([path])}, which is in a checkout of commit {commit[:12]}"
                 )
                 found |= dict.fromkeys(names, commit)
                 break
     return found
+
+
+def find_old_commit(environment: EnvironmentDescription) -> str:
+    """Return the commit of an upgrade's old version if its source is in another, clean checkout of the project, or else ""."""
+    if not environment.upgrade or environment.upgrade.old.release:
+        return ""
+    for path in _shared_source_paths(at_version(environment, "old")):
+        commit, folder = _locate_in_other_checkout(path)[0], path if path.is_dir() else path.parent
+        if commit and not git_output(folder, "--no-optional-locks", "status", "--porcelain", "-uno", "--", "."):
+            return commit
+    return ""
 
 
 def _shared_source_paths(environment: EnvironmentDescription) -> list[Path]:
@@ -84,12 +95,18 @@ def _shared_source_paths(environment: EnvironmentDescription) -> list[Path]:
 
 def _find_differing_checkout(path: Path, tree: str) -> str:
     """Return the commit of another checkout of this project that has a path, if the path differs in a tree."""
+    commit, name = _locate_in_other_checkout(path)
+    is_different = commit and run_git(_find_root(), "diff", "--quiet", commit, tree, "--", f":(literal){name}").returncode == 1
+    return commit if is_different else ""
+
+
+def _locate_in_other_checkout(path: Path) -> tuple[str, str]:
+    """Return the commit of another checkout of this project that has a path, and the path's name there. Empty if none has."""
     folder = path if path.is_dir() else path.parent
     root = git_output(folder, "rev-parse", "--show-toplevel")
     if not root or Path(root).resolve() == _find_root() or not tree_hash(commit := full_hash("HEAD", folder), Path()):
-        return ""
-    pathspec = f":(literal){path.relative_to(Path(root).resolve())}"
-    return commit if run_git(_find_root(), "diff", "--quiet", commit, tree, "--", pathspec).returncode == 1 else ""
+        return "", ""
+    return commit, os.path.relpath(path, Path(root).resolve())
 
 
 def has_uncommitted_sources(environment: EnvironmentDescription, commit: str, *, with_binaries: bool = True) -> bool:

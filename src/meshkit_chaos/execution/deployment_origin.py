@@ -14,7 +14,7 @@ from meshkit_chaos.campaign.ci_run_url import is_ci_job
 from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments.version_overrides import at_version
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, list_files_read_in_place
+from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_old_commit, list_files_read_in_place
 from meshkit_chaos.execution.edited_settings import find_edited_environment_files
 from meshkit_chaos.execution.native_builds import read_build_report
 from meshkit_chaos.gate.commit_name_resolution import full_hash, tree_hash
@@ -35,6 +35,8 @@ class DeploymentOrigin(Struct, frozen=True, kw_only=True):
     root: str = ""
     commit: str = ""
     tree: str = ""
+    old_commit: str = ""
+    """The commit of an upgrade's old version, if that came from another checkout."""
     edited: dict[str, str] = {}
     """The git hash of each file with uncommitted source or settings, or "" if it was deleted."""
     read_in_place: dict[str, str] = {}
@@ -64,6 +66,7 @@ def save_origin(folder: Path, description: EnvironmentDescription, built: Path |
                 root=root,
                 commit=commit or head,
                 tree=tree_hash(commit or head, Path()),
+                old_commit=find_old_commit(description),
                 edited={file: git_output(Path(), "hash-object", "--", file) for file in sorted(edited)},
                 read_in_place={
                     file: read_digest(Path(file)) for one in versions for file in list_files_read_in_place(one, head)

@@ -44,7 +44,7 @@ def mark_if_outdated(campaign: Campaign, target: PersistentRunTarget) -> Campaig
     if is_same_project and _is_other_commit(origin, description, campaign.tree):
         if origin.commit == campaign.checkout:  # as a new deployment would be, and already reported
             return campaign
-        _warn(target, f"commit {origin.commit[:12]}")
+        _warn(target, f"what was deployed from commit {origin.commit[:12]}")
         return replace(campaign, checkout=origin.commit, uncommitted=False, outdated=True)
     files = (*(_find_other_files(origin, campaign.tree) if is_same_project else ()), *_find_other_binaries(campaign, target))
     if campaign.edited or campaign.checkout or (files and set(files).issubset(campaign.edited_settings)):

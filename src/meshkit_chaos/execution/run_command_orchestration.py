@@ -26,6 +26,7 @@ from meshkit_chaos.execution.checkout_mismatch import (
     find_checkouts_under_binaries,
     find_edited_sources,
     find_edited_tests,
+    find_old_commit,
     find_other_checkout,
     has_uncommitted_sources,
     warn_about_edits,
@@ -215,6 +216,9 @@ def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str,
         environment_file=portable_path(environment.path),
         named_files=named_files_digest(environment, commit),
         checkout=checkout,
+        old_commit=run_target.origin.old_commit
+        if isinstance(run_target, PersistentRunTarget)
+        else find_old_commit(environment),
         scenario_checkouts=find_checkouts_under_binaries(environment, campaign.scenarios, tree),
         uncommitted=not checkout and has_uncommitted_sources(environment, commit, with_binaries=with_binaries),
         edited=warn_about_edits(edited),

@@ -20,6 +20,7 @@ from meshkit_chaos.gate.git_access import follow_links
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations, find_relaxations
 from meshkit_chaos.git import git_output, read_committed_file
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 EnvironmentLoader = Callable[[str, str], EnvironmentDescription | None]
@@ -364,6 +365,8 @@ def _runs_commands(defined: DefinedScenario, environment: EnvironmentDescription
 
 
 def _with_build_facts(defined: DefinedScenario, environment: EnvironmentDescription | None) -> DefinedScenario:
-    """Record whether ``native build`` is needed, or impossible, in a scenario's environment."""
+    """Record whether ``native build`` is needed, or impossible, in a scenario's environment, and how it upgrades."""
+    has_release = environment is not None and bool(environment.upgrade and environment.upgrade.old.release)
+    defined = structs.replace(defined, upgrades_from_release=has_release and has_upgrade(defined.scenario))
     builds = environment is not None and any(one.build for one in environment.binaries.values())
     return structs.replace(defined, builds=builds, lacks_binaries=environment is not None and not environment.binaries)

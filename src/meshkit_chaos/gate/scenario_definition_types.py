@@ -59,6 +59,8 @@ class DefinedScenario(Struct, frozen=True, kw_only=True):
     """Whether a run needs ``--allow-commands``."""
     builds: bool = False
     """Whether the environment declares a command that builds its binaries."""
+    upgrades_from_release: bool = False
+    """Whether the scenario upgrades, and its environment finds the old version among the git tags."""
     lacks_binaries: bool = False
     """Whether the environment is known to declare no binaries, so that ``native build`` would reject it."""
     copy_of: str = ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 from collections.abc import Iterator
+from pathlib import PurePosixPath
 
 from msgspec import structs
 
@@ -33,7 +34,8 @@ def check_upgrade_versions(evidence: Evidence, policy: Policy, sources: Scenario
     for name, results in evidence.tested.items() if policy.match == "commit" else ():
         groups: dict[object, list[PastScenario]] = {}
         for result in (one for one in results if one.runs and one.verdict in ("pass", "fail")):
-            groups.setdefault(settings_key(result), []).append(result)
+            is_upgrade = any("upgrade" in run.faults for run in result.runs)  # the same path may hold another old version
+            groups.setdefault(result.invocation if is_upgrade else settings_key(result), []).append(result)
         for group in groups.values():
             evidence = _check_results(evidence, policy, sources, name, tuple(group))
     return evidence
@@ -52,11 +54,16 @@ def _check_results(
     is_upgrade = has_upgrade(record.scenarios[sample.scenario])
     required = _find_required_environments(evidence, policy, sources, sample, ran)
     tests_other_version = _starts_from_build if is_upgrade else _only_upgrades_to_build
-    if not required or not all(tests_other_version(ran, one) for one in required):
-        notes = (f"{name} ran with {doubt}" for doubt in _describe_doubts(ran, required, is_upgrade=is_upgrade))
+    release, is_release = _compare_with_release(record.old_commit, sample, required, sources) if is_upgrade else ("", False)
+    if required and all(tests_other_version(ran, one) for one in required):
+        used = f"{ran.path}, in which this build is only {'the old version' if is_upgrade else 'the version to upgrade to'}"
+    elif release and not is_release and sample.verdict == "pass":
+        used = f"commit {record.old_commit[:12]} as the old version, and the last release is {release}"
+    else:
+        doubts = _describe_doubts(ran, [] if is_release else required, is_upgrade=is_upgrade)
+        notes = (f"{name} ran with {doubt}" for doubt in doubts)
         return structs.replace(evidence, other_settings=tuple(dict.fromkeys((*evidence.other_settings, *notes))))
-    role = "the old version" if is_upgrade else "the version to upgrade to"
-    evidence = disown_results(evidence, name, results, used=f"{ran.path}, in which this build is only {role}")
+    evidence = disown_results(evidence, name, results, used=used)
     foreign = evidence.foreign_environments | {sample.context.environment} - {""}
     evidence = structs.replace(evidence, foreign_environments=foreign)
     return evidence if is_upgrade else without_failures_of_old_version(evidence, name, results)
@@ -71,6 +78,26 @@ def _find_required_environments(
     if cluster_of(result) or path in policy.environments.paths or not any(paths):
         paths = [path]
     return [one for one in map(sources.own_environment, filter(None, dict.fromkeys(paths))) if one is not None]
+
+
+def _compare_with_release(
+    old_commit: str, result: PastScenario, required: list[EnvironmentDescription], sources: ScenarioSources
+) -> tuple[str, bool]:
+    """Return the tag that the required file upgrades from, and whether a commit has its source. The tag is "" if unknown."""
+    if not old_commit or len(required) != 1 or not (pattern := settings_of(required[0], "old").release):
+        return "", False
+    paths = [
+        PurePosixPath(posixpath.normpath(f"{sources.directory or '.'}/{one}")) for one in _binary_paths(required[0]).values()
+    ]
+
+    def differs(one: str, other: str) -> bool | None:
+        files = sources.changed_files(one, other)
+        return None if files is None else any(PurePosixPath(file).is_relative_to(path) for file in files for path in paths)
+
+    for tag, tree in sources.earlier_releases(pattern).items():
+        if differs(tree, result.context.tree):  # a release with the build's own source is skipped
+            return ("", False) if (is_other := differs(tree, old_commit)) is None else (tag, not is_other)
+    return "", False
 
 
 def _starts_from_build(ran: EnvironmentDescription, required: EnvironmentDescription) -> bool:

@@ -51,6 +51,7 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         directory=started.directory if started is not None else "",
         named_files=started.named_files if started is not None else "",
         release_trees=release_trees,
+        old_commit=started.old_commit if started is not None else "",
         repeat=started.repeat if started is not None else 0,
         spread=started.spread if started is not None else 0,
     )
