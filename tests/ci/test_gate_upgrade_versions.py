@@ -125,25 +125,52 @@ def test_a_required_file_that_starts_the_old_version_gets_a_note(team, gate, out
     assert (decision["open"], "plain ran with the first version in lab.yaml" in str(decision["notes"])) == (True, True)
 
 
-@pytest.mark.parametrize("is_persistent", [False, True])
-@pytest.mark.parametrize(("old", "counts"), [("HEAD~3", True), ("HEAD~2", True), ("HEAD~1", False)])
-def test_an_old_version_in_a_worktree_must_have_the_releases_source(
-    team, gate, tmp_path, monkeypatch, old, counts, is_persistent
-):
-    """The commit after the release only changes the README. A later commit's advice never names that worktree's file."""
-    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+def write_release_project(tmp_path):
     write_project(broken="")
     Path("lab.yaml").write_text(ENVIRONMENT + "upgrade: {from: last-release}\n")
     Path("live.yaml").write_text(ENVIRONMENT.replace("path: app", f"path: {tmp_path}/release/app") + TO_APP)
     Path("chaos-scenarios.yaml").write_text(SCENARIOS.replace("fault: kill", "fault: upgrade").replace(", hold: 1s", ""))
+
+
+def test_the_advice_clears_the_failure_of_an_outdated_new_version(team, gate, tmp_path):
+    """Only a run with the same environment file can do that."""
+    write_release_project(tmp_path)
+    team.git("tag", "v1.0.0", team.push())
+    team.git("worktree", "add", "--quiet", "--detach", str(tmp_path / "release"))
+    Path("app/main.sh").write_text("exit 1")
+    team.push()
+    assert run(["env", "up", "live.yaml", "--allow-commands"]) == 0
+    try:
+        Path("app/main.sh").write_text(f": fixed\n{MAIN}")
+        commit = team.push()
+        assert record(f"{RUN}{commit} --allow-upgrade --env=lab") == 1
+    finally:
+        run(["env", "down", "lab"])
+    assert follow(gate(commit)) == 0
+    assert gate(commit)["open"]
+
+
+@pytest.mark.parametrize("is_persistent", [False, True])
+@pytest.mark.parametrize(("old", "counts"), [("HEAD~3", True), ("HEAD~2", True), ("HEAD~1", False), ("v1.0.0", False)])
+def test_an_old_version_in_a_worktree_must_have_the_releases_source(
+    team, gate, tmp_path, monkeypatch, old, counts, is_persistent
+):
+    """The commit after the release only changes the README, and the tag's worktree is edited.
+
+    A later commit's advice never names that worktree's file.
+    """
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    write_release_project(tmp_path)
     team.git("tag", "v1.0.0", team.push())
     for number, file in enumerate(("README.md", "app/main.sh", "app/main.sh")):
         Path(file).write_text(f": {number}\n{MAIN}")
         commit = team.push()
     team.git("worktree", "add", "--quiet", "--detach", str(tmp_path / "release"), old)
+    if old == "v1.0.0":
+        (tmp_path / "release/app/main.sh").write_text(f": edited\n{MAIN}")
     if is_persistent:
         assert run(["env", "up", "live.yaml", "--allow-commands"]) == 0
-        team.git("-C", str(tmp_path / "release"), "checkout", "--quiet", "v1.0.0")  # too late for the members
+        team.git("-C", str(tmp_path / "release"), "checkout", "--quiet", "--force", "v1.0.0")  # too late for the members
     try:
         assert record(f"{RUN}{commit} --allow-upgrade --env={'lab' if is_persistent else 'live.yaml'}") == 0
     finally:

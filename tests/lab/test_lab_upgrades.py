@@ -23,6 +23,7 @@ from versioned_servers import ALL, BACK, ONE, URL, starts, write_project, write_
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.execution.deployment_origin import DeploymentOrigin
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.execution.outdated_deployment import find_outdated_binaries
 from meshkit_chaos.history.result_to_stored_values import deployed_executables, past_objectives
@@ -547,7 +548,7 @@ def test_a_crashed_run_needs_no_recovery_after_env_down(place, monkeypatch, then
     if then == "accepted":
         assert place.command("recover", "web", "--accept")[0] == 0
         monkeypatch.setattr("tempfile.tempdir", str(place.temporary))
-        (outdated,) = find_outdated_binaries(open_environment(place.folder / "state/environments/web"))
+        (outdated,) = find_outdated_binaries(open_environment(place.folder / "state/environments/web"), DeploymentOrigin())
         assert Path(outdated).resolve().parent == place.folder, "the file is unchanged, but one member no longer runs it"
     if then == "redeployed":
         for member in place.members():

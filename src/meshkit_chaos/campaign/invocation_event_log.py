@@ -18,6 +18,8 @@ from meshkit_chaos.json_codec import convert, encode
 from meshkit_chaos.scenario.model import Repeats
 
 LOG: Final = "invocation.jsonl"
+EDITED_SUFFIX: Final = "-dirty"
+"""Follows a commit whose checkout had edits, as in ``git describe``."""
 
 
 class AnnouncedScenario(Struct, frozen=True, kw_only=True):
@@ -56,7 +58,8 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``edited_tests``: the scenario file, environment files and ``scripts`` that have uncommitted changes. Empty in a CI job.
     ``outdated``: ``checkout`` or ``edited`` describes an earlier ``env up``, and not the working directory.
     ``scenario_checkouts``: like ``checkout``, for the scenarios whose ``binaries`` lie in a checkout of another commit.
-    ``old_commit``: the commit of an upgrade's old version, if its ``binaries`` lie in another checkout.
+    ``old_commit``: the commit of an upgrade's old version, if its ``binaries`` lie in another checkout. It ends in ``-dirty``
+    if that checkout had edits.
     ``repeat``: the value of ``--repeat``, or 0. ``spread``: the value of ``--spread`` in ns, or 0.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """

@@ -9,6 +9,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.campaign.invocation_event_log import EDITED_SUFFIX
 from meshkit_chaos.campaign.scenario_loop import Campaign
 from meshkit_chaos.commit_builds.docker_contexts import is_excluded, list_copy_sources, matches_path
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
@@ -76,14 +77,22 @@ def find_checkouts_under_binaries(
 
 
 def find_old_commit(environment: EnvironmentDescription) -> str:
-    """Return the commit of an upgrade's old version if its source is in another, clean checkout of the project, or else ""."""
+    """Return the commit of an upgrade's old version if its source is in another checkout of the project, or else "".
+
+    The commit ends in ``EDITED_SUFFIX`` if that source has edits other than documentation and version stamps.
+    """
     if not environment.upgrade or environment.upgrade.old.release:
         return ""
+    found = ""
     for path in _shared_source_paths(at_version(environment, "old")):
-        commit, folder = _locate_in_other_checkout(path)[0], path if path.is_dir() else path.parent
-        if commit and not git_output(folder, "--no-optional-locks", "status", "--porcelain", "-uno", "--", "."):
-            return commit
-    return ""
+        commit, name = _locate_in_other_checkout(path)
+        if commit:
+            root = Path(git_output(path if path.is_dir() else path.parent, "rev-parse", "--show-toplevel"))
+            edited = git_output(root, "--no-optional-locks", "diff", "--name-only", "-z", commit, "--", f":(literal){name}")
+            if any(not (NOT_READ.fullmatch(file) or has_only_stamps(root, file, commit)) for file in edited.split("\0")[:-1]):
+                return commit + EDITED_SUFFIX
+        found = found or commit
+    return found
 
 
 def _shared_source_paths(environment: EnvironmentDescription) -> list[Path]:

@@ -11,8 +11,8 @@ from msgspec import structs
 
 from meshkit_chaos.campaign.scenario_loop import Campaign
 from meshkit_chaos.environments.installed_versions import InstalledVersions
+from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.protocol import ChangesVersions
-from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_other_sources
 from meshkit_chaos.execution.deployment_origin import DeploymentOrigin, list_versions, read_digest
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
@@ -46,7 +46,11 @@ def mark_if_outdated(campaign: Campaign, target: PersistentRunTarget) -> Campaig
             return campaign
         _warn(target, f"what was deployed from commit {origin.commit[:12]}")
         return replace(campaign, checkout=origin.commit, uncommitted=False, outdated=True)
-    files = (*(_find_other_files(origin, campaign.tree) if is_same_project else ()), *_find_other_binaries(campaign, target))
+    files = list(_find_other_files(origin, campaign.tree) if is_same_project else ())
+    for is_upgrade in sorted(set(map(has_upgrade, campaign.scenarios))):
+        files += find_outdated_binaries(
+            target.environment, origin, is_upgrade=is_upgrade, skip_tracked=has_known_copies(target)
+        )
     if campaign.edited or campaign.checkout or (files and set(files).issubset(campaign.edited_settings)):
         return campaign
     if not files:
@@ -82,25 +86,26 @@ def _find_other_files(origin: DeploymentOrigin, tree: str) -> Iterator[str]:
     yield from origin.changed_in_place
 
 
-def _find_other_binaries(campaign: Campaign, target: PersistentRunTarget) -> Iterator[str]:
-    """Yield the paths under ``binaries`` that differ from the members' copies, as after a rebuild or an accepted upgrade."""
-    environment = target.environment
+def find_outdated_binaries(
+    environment: StandingEnvironment, origin: DeploymentOrigin, *, is_upgrade: bool = False, skip_tracked: bool = False
+) -> Iterator[str]:
+    """Yield the paths under ``binaries`` that differ from the members' copies, as after a rebuild or an accepted upgrade.
+
+    For an upgrade, the new version is compared. ``skip_tracked`` leaves out tracked source that runs as it was deployed.
+    """
     versions = environment.member_versions if isinstance(environment, ChangesVersions) else None
-
-    def state_of(member: str, version: Version | None) -> EnvironmentState:
-        return (versions.state_of(member, version) if isinstance(versions, InstalledVersions) else None) or environment.state
-
-    members = [one.name for one in environment.state.members]
-    for is_upgrade in sorted(set(map(has_upgrade, campaign.scenarios))):  # an upgrade is credited to the new version
-        copies = [state_of(member, "new" if is_upgrade else None) for member in members]
-        named = copies[0] if is_upgrade else environment.state
-        for name, facts in named.binaries.items():
-            path, binary = _move_here(Path(facts.path), target.origin), named.description.binaries.get(name)
-            running = {one.binaries[name].digest for one in copies if name in one.binaries}
-            if binary is None or (running == {facts.digest} and has_known_copies(target) and _is_tracked(path)):
-                continue
-            if running - {read_digest(path, is_source=not binary.build)}:
-                yield os.path.relpath(path)
+    version: Version | None = "new" if is_upgrade else None
+    members = environment.state.members
+    states = (versions.state_of(one.name, version) if isinstance(versions, InstalledVersions) else None for one in members)
+    copies = [state or environment.state for state in states]
+    named = copies[0] if is_upgrade and copies else environment.state
+    for name, facts in named.binaries.items():
+        path, binary = _move_here(Path(facts.path), origin), named.description.binaries.get(name)
+        running = {one.binaries[name].digest for one in copies if name in one.binaries}
+        if binary is None or (skip_tracked and running == {facts.digest} and _is_tracked(path)):
+            continue
+        if running - {read_digest(path, is_source=not binary.build)}:
+            yield os.path.relpath(path)
 
 
 def _is_tracked(path: Path) -> bool:

@@ -273,7 +273,8 @@ def _rerun_context(case: RequiredScenario, cluster: str) -> RunContext:
     # The pass that does not count used no --env, so another scenario's --env may name the very file that was rejected.
     rejected = case.misplaced and template not in case.own and any(not one.context.environment for one in case.trail[:1])
     # Another file may name any old version, unless a policy or the build's own runs show that it is wanted.
-    is_wanted = cluster or case.requirement.environment_class or any(one.verdict in ("pass", "fail") for one in case.own)
+    ran = (*case.own, *(one.result for one in case.attributed if not one.of_other_commit))
+    is_wanted = cluster or case.requirement.environment_class or any(one.verdict in ("pass", "fail") for one in ran)
     if defined.upgrades_from_release and defined.is_real and not (is_wanted or (template and cluster_of(template))):
         context = context.without_environment()
     if of_other_file or (rejected and not cluster) or (defined.own_environment and context.environment == defined.environment):

@@ -22,6 +22,7 @@ from meshkit_chaos.errors import BUILD_FAILED
 from meshkit_chaos.gate.decision_data_model import Item, ItemCode, Sighting
 from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE, Evidence
 from meshkit_chaos.gate.failure_streak_bounds import find_streak_bounds
+from meshkit_chaos.gate.hidden_failure_detection import ran_other_binaries
 from meshkit_chaos.gate.nightly_failure_limit_check import apply_nightly_overrides, check_failure_rate
 from meshkit_chaos.gate.override_validation import find_runs_to_accept
 from meshkit_chaos.gate.policy_data_model import Policy
@@ -405,6 +406,8 @@ def _override_item(case: RequiredScenario, result: PastScenario, sentence: str, 
         if result.context.edited_files or result.context.outdated:
             has_digests = any(run.executables for run in result.runs)
             why = "that run deployed this build's binaries" if has_digests else "that run recorded no `binaries`"
+            if ran_other_binaries(result, case.own, anywhere=True):
+                why = "this build has no clean run with that run's environment file"
             cause = "the outdated files" if result.context.outdated else "the uncommitted changes"
             remedy = (
                 f"{why}, so the gate cannot determine whether {cause} caused the failure; if they did, accept the result with "

@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 
 from msgspec import structs
 
+from meshkit_chaos.campaign.invocation_event_log import EDITED_SUFFIX
 from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.gate.deployed_settings_check import disown_results, settings_key
 from meshkit_chaos.gate.environment_file_diff import without_run_options
@@ -34,8 +35,9 @@ def check_upgrade_versions(evidence: Evidence, policy: Policy, sources: Scenario
     for name, results in evidence.tested.items() if policy.match == "commit" else ():
         groups: dict[object, list[PastScenario]] = {}
         for result in (one for one in results if one.runs and one.verdict in ("pass", "fail")):
-            is_upgrade = any("upgrade" in run.faults for run in result.runs)  # the same path may hold another old version
-            groups.setdefault(result.invocation if is_upgrade else settings_key(result), []).append(result)
+            # The same path may hold another old version in each run, and a failed upgrade may not have taken effect.
+            may_upgrade = result.verdict == "fail" or any("upgrade" in run.faults for run in result.runs)
+            groups.setdefault(result.invocation if may_upgrade else settings_key(result), []).append(result)
         for group in groups.values():
             evidence = _check_results(evidence, policy, sources, name, tuple(group))
     return evidence
@@ -57,8 +59,9 @@ def _check_results(
     release, is_release = _compare_with_release(record.old_commit, sample, required, sources) if is_upgrade else ("", False)
     if required and all(tests_other_version(ran, one) for one in required):
         used = f"{ran.path}, in which this build is only {'the old version' if is_upgrade else 'the version to upgrade to'}"
-    elif release and not is_release and sample.verdict == "pass":
-        used = f"commit {record.old_commit[:12]} as the old version, and the last release is {release}"
+    elif release and not is_release:
+        edits = " with uncommitted changes" * record.old_commit.endswith(EDITED_SUFFIX)
+        used = f"commit {record.old_commit[:12]}{edits} as the old version, and the last release is {release}"
     else:
         doubts = _describe_doubts(ran, [] if is_release else required, is_upgrade=is_upgrade)
         notes = (f"{name} ran with {doubt}" for doubt in doubts)
@@ -96,7 +99,8 @@ def _compare_with_release(
 
     for tag, tree in sources.earlier_releases(pattern).items():
         if differs(tree, result.context.tree):  # a release with the build's own source is skipped
-            return ("", False) if (is_other := differs(tree, old_commit)) is None else (tag, not is_other)
+            is_other = old_commit.endswith(EDITED_SUFFIX) or differs(tree, old_commit)
+            return ("", False) if is_other is None else (tag, not is_other)
     return "", False
 
 
