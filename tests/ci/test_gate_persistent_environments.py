@@ -189,7 +189,8 @@ def test_a_deployed_commit_that_no_longer_exists_does_not_count(team, gate):
 
 
 @pytest.mark.nightly
-def test_an_environment_for_which_a_release_recorded_only_the_commit_is_checked(team, gate):
+@pytest.mark.parametrize("is_elsewhere", [False, True])
+def test_an_environment_for_which_a_release_recorded_only_the_commit_is_checked(team, gate, tmp_path, is_elsewhere):
     """The state directory outlives an update of meshkit-chaos."""
     write_layout("no binaries", 1)
     deployed = team.push()
@@ -198,7 +199,9 @@ def test_an_environment_for_which_a_release_recorded_only_the_commit_is_checked(
         (environment_folder("lab") / "deployed-commit").write_text(deployed)
         write_layout("no binaries", 2)
         commit = team.push()
-        assert run_on_lab(commit) == 0
+        team.git("worktree", "add", "--quiet", "--detach", str(tmp_path / "second"))
+        team.git("checkout", "--quiet", deployed if is_elsewhere else commit)
+        assert run_on_lab(commit, tmp_path / "second" if is_elsewhere else ".") == 0
     assert not gate(commit)["open"]
 
 

@@ -41,7 +41,7 @@ def mark_if_outdated(campaign: Campaign, target: PersistentRunTarget) -> Campaig
     """Record in a campaign that the members run another commit or other files than its label names, and warn about that."""
     origin, description = target.origin, as_in_this_checkout(target)
     is_same_project = _is_in_this_repository(description)
-    if is_same_project and _is_other_commit(origin, description, campaign.tree):
+    if _is_other_commit(origin, description, campaign.tree):
         if origin.commit == campaign.checkout:  # as a new deployment would be, and already reported
             return campaign
         _warn(target, f"what was deployed from commit {origin.commit[:12]}")
@@ -73,7 +73,10 @@ def _is_other_commit(origin: DeploymentOrigin, description: EnvironmentDescripti
     """Return whether the deployed commit may have another system than a tree. Files that were edited then do not count."""
     if origin.tree in ("", tree):
         return False
-    if not tree_hash(origin.commit, Path()):
+    is_known = bool(tree_hash(origin.commit, Path()))
+    if not _is_in_this_repository(description):  # its paths cannot be compared, and an unknown commit is another project's
+        return is_known
+    if not is_known:
         return True
     return any(find_other_sources(one, origin.commit, tree).difference(origin.edited) for one in list_versions(description))
 
