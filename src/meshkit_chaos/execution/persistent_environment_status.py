@@ -73,7 +73,7 @@ class EnvironmentStatus:
         repair = "repair its data and " * any(one.startswith(NOT_RESTORED) for one in self.dirty)
         since = f" until you {repair}run `{recover}`; this was found after a run" if self.found_by_run else ""
         dirty_note = f"; DIRTY{since}:" if self.dirty else ""
-        run = f"; a run is using it: {self.open_run}" if self.open_run else ""
+        run = f"; a run is using it, or its watchdog is: {self.open_run}" if self.open_run else ""
         if self.needs_recover:
             run = "" if self.found_by_run else f"; a run on it crashed or ended dirty: {recover}"
         unknown_lines = [f"  {name} is {self.members[name]}" for name in self.unseen]
