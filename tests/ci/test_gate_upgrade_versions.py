@@ -182,6 +182,85 @@ def test_an_old_version_in_a_worktree_must_have_the_releases_source(
     assert "live.yaml" not in gate(team.push())["items"][0]["commands"][0]
 
 
+def prepare_old_version(team, tmp_path, old, code):
+    """Release v1.0.0 and v1.1.0, put an old version in `release`, and return the next commit. Only v1.1.0 lacks ``code``."""
+    write_release_project(tmp_path)
+    Path("app/main.sh").write_text(f": first\n{code}{MAIN}")
+    if old == "pinned release":
+        Path("live.yaml").write_text(ENVIRONMENT + "upgrade: {from: {release: v1.0.0}}\n")
+    team.git("tag", "v1.0.0", team.push())
+    Path("app/main.sh").write_text(f": second\n. ${{0%/*}}/plugins.sh\n{MAIN}")
+    Path("app/plugins.sh").write_text('for file in "${0%/*}"/*.plugin; do if test -e "$file"; then . "$file"; fi; done\n')
+    team.git("tag", "v1.1.0", team.push())
+    Path("app/main.sh").write_text(f"test -e incompatible -o -e {tmp_path}/incompatible && touch broken\n{MAIN}")
+    commit = team.push()
+    release = tmp_path / "release"
+    team.git("worktree", "add", "--quiet", "--detach", str(release), "v1.0.0" if "earlier" in old else "v1.1.0")
+    if "copy" in old:
+        (release / ".git").unlink()
+    if "edited" in old:
+        (release / "app/plugins.sh").write_text(f": edited\n{code}")
+    if "untracked" in old:
+        (release / "app/new.plugin").write_text(f": new\n{code}")
+    return commit
+
+
+WRONG_VERSIONS = ["earlier worktree", "earlier copy", "edited worktree", "edited copy", "untracked file", "pinned release"]
+
+
+@pytest.mark.parametrize(
+    ("old", "is_persistent"), [*product(WRONG_VERSIONS, [False]), *product(["copy", "earlier copy"], [True])]
+)
+def test_an_old_version_is_identified_by_its_content(team, gate, tmp_path, monkeypatch, old, is_persistent):
+    """Only the unchanged copy is the last release, and it needs no note."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    commit = prepare_old_version(team, tmp_path, old, "")
+    if is_persistent:
+        assert run(["env", "up", "live.yaml", "--allow-commands"]) == 0
+    try:
+        assert record(f"{RUN}{commit} --allow-upgrade --env={'lab' if is_persistent else 'live.yaml'}") == 0
+    finally:
+        run(["env", "down", "lab"])
+    decision = gate(commit)
+    assert (decision["open"], "last release is v1.1.0" in str(decision)) == (old == "copy", old != "copy")
+    assert "another old version" not in str(decision)
+
+
+@pytest.mark.parametrize("old", [*WRONG_VERSIONS, "copy"])
+def test_a_failure_counts_only_with_the_last_release(team, gate, tmp_path, monkeypatch, old):
+    """That also holds for a later commit with the same source. The new version is flaky after the true copy."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+    commit = prepare_old_version(team, tmp_path, old, "touch incompatible\n")
+    if old == "copy":
+        (tmp_path / "incompatible").touch()
+    assert record(f"{RUN}{commit} --env=live.yaml") == 1
+    (tmp_path / "incompatible").unlink(missing_ok=True)
+    if old == "copy":
+        assert record(RUN + commit) == 0
+    else:
+        assert follow(gate(commit)) == 0
+    decision = gate(commit)
+    assert (decision["open"], "that failure does not count" in str(decision["notes"])) == (old != "copy", old != "copy")
+    Path("README.md").write_text("later")
+    later = team.push()
+    assert record(RUN + later) == 0
+    assert gate(later)["open"] == (old != "copy")
+
+
+@pytest.mark.parametrize(("is_upgrade", "is_equal"), list(product([False, True], repeat=2)))
+def test_a_copy_of_the_tested_source_must_equal_the_commit(team, gate, outside, is_upgrade, is_equal):
+    """Another file names a copy outside git instead of `app`."""
+    if not is_upgrade:
+        Path("chaos-scenarios.yaml").write_text(SCENARIOS)
+    if is_equal:
+        (outside / "main.sh").write_text(MAIN)
+    Path("other.yaml").write_text(ENVIRONMENT.replace("path: app", f"path: {outside}") + FROM_OLD * is_upgrade)
+    commit = team.push()
+    assert record(f"{RUN}{commit} --env=other.yaml") == 0
+    decision = gate(commit)
+    assert (decision["open"], "differs from this build's app" in str(decision)) == (is_equal, not is_equal)
+
+
 def test_an_uncommitted_new_version_does_not_count(team, gate, outside):
     """The edit is in the scenario's own environment file."""
     commit = team.push()

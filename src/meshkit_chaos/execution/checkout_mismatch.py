@@ -89,7 +89,11 @@ def find_old_commit(environment: EnvironmentDescription) -> str:
         if commit:
             root = Path(git_output(path if path.is_dir() else path.parent, "rev-parse", "--show-toplevel"))
             edited = git_output(root, "--no-optional-locks", "diff", "--name-only", "-z", commit, "--", f":(literal){name}")
-            if any(not (NOT_READ.fullmatch(file) or has_only_stamps(root, file, commit)) for file in edited.split("\0")[:-1]):
+            added = (str(file) for file in list_untracked(root) if file.is_relative_to(name))
+            hidden = (file for file in list_hidden_edits(root) if Path(file).is_relative_to(name))
+            files = (*edited.split("\0")[:-1], *select_possible_source(root, list(added), ()), *hidden)
+            if any(not (NOT_READ.fullmatch(file) or has_only_stamps(root, file, commit)) for file in files):
+                logger.warning(f"warning: the upgrade's old version, {_format_paths([path])}, has uncommitted changes")
                 return commit + EDITED_SUFFIX
         found = found or commit
     return found

@@ -13,9 +13,9 @@ from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.deployed_settings_check import check_run_settings
 from meshkit_chaos.gate.evidence_collection import gather_evidence, tested_branches
 from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures, without_withdrawn_digest_matches
+from meshkit_chaos.gate.last_release_check import without_outdated_upgrades
 from meshkit_chaos.gate.moved_scenario_files import with_moved_files
 from meshkit_chaos.gate.nightly_failure_limit_check import with_squashed_failures
-from meshkit_chaos.gate.outdated_upgrades import without_outdated_upgrades
 from meshkit_chaos.gate.override_data_model import Overrides, SignatureCheck
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_evaluation import decide
@@ -25,7 +25,7 @@ from meshkit_chaos.gate.renamed_scenario_results import merge_renamed_results, w
 from meshkit_chaos.gate.scenario_filter_by_branch import candidate_branches, restrict_to_branch
 from meshkit_chaos.gate.separate_environments import with_listed_environments
 from meshkit_chaos.gate.untimed_failures import mark_untimed_failures
-from meshkit_chaos.gate.upgrade_version_check import check_upgrade_versions
+from meshkit_chaos.gate.upgrade_version_check import check_upgrade_versions, without_failures_of_other_upgrades
 from meshkit_chaos.gate.weaker_run_reevaluation import reevaluate_weaker_runs
 from meshkit_chaos.history.data_model import HistoryReader
 from meshkit_chaos.history.working_directory_view import HistorySeenFrom
@@ -71,6 +71,7 @@ def evaluate_gate(
         evidence = reevaluate_weaker_runs(evidence, subject, sources, branch=branch)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)
         evidence = add_identical_build_failures(evidence, reader, policy, subject, sources, overrides_file=overrides.source)
+        evidence = without_failures_of_other_upgrades(evidence, policy, sources)
         evidence = without_unknown_variables(evidence, sources)
         evidence = with_verdict_reasons(evidence, sources)
         evidence = mark_untimed_failures(evidence, sources.findings)

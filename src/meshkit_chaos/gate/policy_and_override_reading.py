@@ -173,6 +173,7 @@ def build_scenario_sources(
     ``commit`` is the full hash of the build if git knows it, and ``stated`` is the commit as the user gave it. Without a
     ``ref``, the build's own commit determines which scenarios are required, and the history determines their objectives.
     """
+    from meshkit_chaos.gate.binary_sources import committed_digest  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.git_scenario_loader import GitScenarios  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.recorded_run_details import load_findings, reevaluate_records  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources  # noqa: PLC0415  # start-up time
@@ -209,6 +210,7 @@ def build_scenario_sources(
         path_in_build=in_git.path_in_build,
         in_build=in_git.build_has_file,
         changed_files=in_git.changed_files,
+        committed_digest=cache(committed_digest),
         named_environments=in_git.named_environments,
         own_environment=in_git.own_environment,
         versions=in_git.environment_versions,

@@ -340,7 +340,7 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     ``file``: the scenario file as named on the command line. ``whole``: the invocation selected every scenario, so the file had
     no others. ``default_environment``: it ran without ``--env``, in the environment that the file named. For ``scripts``,
     ``named_files``, ``repeat``, ``spread``, ``directory`` and ``old_commit``, see ``InvocationStarted``. For
-    ``release_trees``, see ``VersionsIdentified``.
+    ``release_trees``, see ``VersionsIdentified``. ``old_digests``: the digest of each binary in an upgrade's old version.
     """
 
     file: str
@@ -352,6 +352,7 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     named_files: str = ""
     directory: str = ""
     release_trees: dict[str, tuple[str, ...]] = {}
+    old_digests: dict[str, dict[str, str]] = {}
     old_commit: str = ""
     repeat: int = 0
     spread: int = 0

@@ -34,13 +34,13 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         return None
     log = evidence.get(INVOCATION_LOG, b"").partition(b"\n")[0]
     started = decode(log, InvocationStarted) if log else None
-    plans, release_trees = {}, dict[str, tuple[str, ...]]()
+    plans, versions = {}, dict[str, VersionsIdentified]()
     for journal in (data for path, data in evidence.items() if _JOURNAL.fullmatch(path)):
         if (start := _read_start_event(journal)) is not None:
             scenario = start.plan.scenario
             plans[scenario.id] = start.plan
-            if has_upgrade(scenario) and scenario.id not in release_trees and (trees := _read_release_trees(journal)):
-                release_trees[scenario.id] = trees
+            if has_upgrade(scenario) and scenario.id not in versions and (found := _read_versions(journal)):
+                versions[scenario.id] = found
     return RecordedScenarios(
         file=started.file if started is not None else "",
         scenarios={name: plan.scenario for name, plan in plans.items()},
@@ -50,7 +50,11 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         scripts=started.scripts if started is not None else {},
         directory=started.directory if started is not None else "",
         named_files=started.named_files if started is not None else "",
-        release_trees=release_trees,
+        release_trees={name: one.release_trees for name, one in versions.items() if one.release_trees},
+        old_digests={
+            name: {binary.name: binary.digest for member in one.old for binary in member.executables}
+            for name, one in versions.items()
+        },
         old_commit=started.old_commit if started is not None else "",
         repeat=started.repeat if started is not None else 0,
         spread=started.spread if started is not None else 0,
@@ -64,6 +68,6 @@ def _read_start_event(journal: bytes) -> RunStarted | None:
     return event if isinstance(event, RunStarted) else None
 
 
-def _read_release_trees(journal: bytes) -> tuple[str, ...]:
+def _read_versions(journal: bytes) -> VersionsIdentified | None:
     events = (entry.event for entry in parse_lines(journal)[0])
-    return next((event.release_trees for event in events if isinstance(event, VersionsIdentified)), ())
+    return next((event for event in events if isinstance(event, VersionsIdentified)), None)

@@ -11,7 +11,7 @@ import hashlib
 import os
 import shutil
 import stat
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Literal
@@ -69,9 +69,14 @@ def list_content(root: Path, *, without: Collection[Path] = ()) -> list[Entry]:
 
 def is_skipped(path: Path) -> bool:
     """Return whether a path holds git's data, a cache or this tool's output, which are never part of a build."""
-    if path.name in _SKIPPED_NAMES or path.name.startswith(_GATE_LOGS):
+    if has_skipped_name(path.name):
         return True
     return path.is_dir() and (path.name in _OUTPUT_NAMES or any((path / marker).exists() for marker in _OUTPUT_MARKERS))
+
+
+def has_skipped_name(name: str) -> bool:
+    """Return whether a name alone excludes a file or directory from a build."""
+    return name in _SKIPPED_NAMES or name.startswith(_GATE_LOGS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,11 +117,17 @@ class _Walker:
 
 def hash_content(entries: Collection[Entry]) -> str:
     """Return the SHA-256 of a directory build. Raises OSError."""
+    files = (one for one in entries if one.kind != "directory")
+    return hash_listing(
+        (one.kind, one.name, one.source if one.kind == "link" else _hash_file(Path(one.source))) for one in files
+    )
+
+
+def hash_listing(files: Iterable[tuple[str, str, str]]) -> str:
+    """Return a directory build's SHA-256 from each file's kind, name, and digest or link target, sorted by path."""
     digest = hashlib.sha256()
-    for entry in entries:
-        if entry.kind != "directory":
-            content = entry.source if entry.kind == "link" else _hash_file(Path(entry.source))
-            digest.update(os.fsencode(f"{entry.kind}\0{entry.name}\0{content}\0"))
+    for kind, name, content in files:
+        digest.update(os.fsencode(f"{kind}\0{name}\0{content}\0"))
     return digest.hexdigest()
 
 
