@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import subprocess
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 import pytest
 
@@ -31,17 +31,17 @@ def test_a_commit_has_the_digest_of_its_checkout(path, monkeypatch):
     """The path starts at the repository's root, wherever the gate runs."""
     expected = read_digest(Path(path))
     monkeypatch.chdir("src2")
-    assert committed_digest("HEAD", PurePosixPath(path)) == expected != ""
+    assert committed_digest("HEAD", path) == expected != ""
 
 
 def test_the_whole_repository_can_be_the_source():
     """Its path is a dot."""
     subprocess.run(["git", "rm", "--quiet", "-r", "linked"], check=True)
     tree = subprocess.run(["git", "write-tree"], check=True, capture_output=True, text=True).stdout.strip()
-    assert committed_digest(tree, PurePosixPath()) == read_digest(Path()) != ""
+    assert committed_digest(tree, ".") == read_digest(Path()) != ""
 
 
 @pytest.mark.parametrize(("revision", "path"), [("HEAD", "linked"), ("HEAD", "missing"), ("HEAD", "sr"), ("0" * 40, "src")])
 def test_an_unknown_digest_is_empty(revision, path):
     """The gate then makes no claim about the source."""
-    assert committed_digest(revision, PurePosixPath(path)) == ""
+    assert committed_digest(revision, path) == ""

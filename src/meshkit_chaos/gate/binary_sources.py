@@ -36,8 +36,8 @@ def from_root(directory: str, path: str) -> PurePosixPath | None:
     return None if found.is_absolute() or os.pardir in found.parts else found
 
 
-def committed_digest(revision: str, path: PurePosixPath) -> str:
-    """Return the digest that a run would record for a file or directory of a commit or tree.
+def committed_digest(revision: str, path: str) -> str:
+    """Return the digest that a run would record for a path, from the repository's root, in a commit or tree.
 
     Return "" if git lacks it, if it is too large, or if it has links or submodules, whose content lies elsewhere.
     """

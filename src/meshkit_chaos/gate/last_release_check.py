@@ -78,7 +78,7 @@ def _compare_source(
 
     Unlike a digest, a checkout's commit can show that the source differs only in stamps or line endings.
     """
-    wanted = {name: sources.committed_digest(release, path) for name, path in paths.items() if name in digests}
+    wanted = {name: sources.committed_digest(release, str(path)) for name, path in paths.items() if name in digests}
     if wanted and all(digests[name] == digest for name, digest in wanted.items()):
         return OldVersion(is_release=True)
     if commit.endswith(EDITED_SUFFIX):

@@ -10,7 +10,6 @@ import posixpath
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from itertools import chain, product
-from pathlib import PurePosixPath
 
 from msgspec import Struct, structs
 
@@ -90,7 +89,7 @@ class ScenarioSources:
     path_in_build: Callable[[str, str], str] = lambda path, _commit: path
     in_build: Callable[[str], bool | None] = lambda _: True
     changed_files: Callable[[str, str], tuple[str, ...] | None] = lambda _one, _other: None
-    committed_digest: Callable[[str, PurePosixPath], str] = lambda _revision, _path: ""
+    committed_digest: Callable[[str, str], str] = lambda _revision, _path: ""
     named_environments: Callable[[str], frozenset[str]] = lambda _: frozenset()
     own_environment: Callable[[str], EnvironmentDescription | None] = lambda _: None
     versions: Callable[[str], Iterable[tuple[str, EnvironmentDescription]]] = lambda _: ()

@@ -109,7 +109,7 @@ def _describe_other_copy(
         path, is_inside = from_root(sources.directory, own), from_root(sources.directory, used.get(name, own))
         if not path or is_inside or required.binaries[name].build or name not in digests:
             continue
-        if sources.committed_digest(result.context.tree, path) not in ("", digests[name]):
+        if sources.committed_digest(result.context.tree, str(path)) not in ("", digests[name]):
             return f"{used[name]}, which differs from this build's {own}"
     return ""
 
