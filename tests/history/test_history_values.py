@@ -108,3 +108,12 @@ def test_a_what_if_never_enters_history(tmp_path: Path) -> None:
         to_history_values(
             type(results)(started=results.started, verdict=what_if, records=results.records, folders=results.folders)
         )
+
+
+def test_a_run_after_env_up_is_not_described_as_an_edit(tmp_path: Path) -> None:
+    """Its settings differ from those of a fresh deployment, although no file has changed."""
+    invoke(tmp_path, scenario_file_text(scenario_text()))
+    fresh = scenarios_by_id(tmp_path)["leader-killed"]
+    context = structs.replace(fresh.context, options=("--env", "lab"), settings="other", unseeded_settings="")
+    (change,) = describe_other_changes(structs.replace(fresh, context=context), fresh)
+    assert "env up" in change

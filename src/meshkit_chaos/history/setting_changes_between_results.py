@@ -6,6 +6,7 @@ from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.injection_window_grouping import distinct_windows
 
 _SETTINGS_TEXT = "the scenario, its environment or a variable"
+_DEPLOYMENT_TEXT = "the environment (only one of the runs used `env up`)"
 _OFFSETS_TEXT = "the injection offsets"
 
 
@@ -19,7 +20,8 @@ def describe_other_changes(
     """
     found = []
     if _settings_differ(before, after) and not (earlier is not None and _settings_differ(earlier, before)):
-        found.append(_SETTINGS_TEXT)
+        is_mixed = before.context.names_running_environment != after.context.names_running_environment
+        found.append(_DEPLOYMENT_TEXT if is_mixed else _SETTINGS_TEXT)
     windows = [{str(window) for window in distinct_windows([one])} for one in (before, after)]
     if _are_known_and_disjoint(*windows):
         found.append(_OFFSETS_TEXT)
