@@ -561,6 +561,27 @@ def test_a_crashed_run_needs_no_recovery_after_env_down(place, monkeypatch, then
 
 
 @nightly
+@pytest.mark.parametrize("names", [["a"], ["b"], ["a", "b"], ["b", "a"]])
+def test_an_upgrade_is_invalid_if_a_member_kept_the_new_version(place, tmp_path, names):
+    """Only `a` was upgraded and accepted. The order of the targets is irrelevant, and no member is restarted."""
+    start_persistent(place, ONE, {"wait": "30s"})
+    run = place.run("trial", "--env=web", "--allow-upgrade")
+    run.reached(ev.RevertDone)
+    for pid in (run.watchdog, run.hang(), run.process.pid):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    run.ended()
+    wait_for(lambda: all(one.is_member for one in place.alive()), within=60, what=place.left)
+    assert place.command("recover", "web", "--accept")[0] == 0
+    steps = (ONE | {"target": {"names": [name]}} for name in names)
+    write_project(tmp_path, {"to": OTHER}, *steps, own="1", other="2")
+    again = place.run("trial", "--env=web", "--allow-upgrade", out="again")
+    assert (again.ended(within=90), again.verdict().verdict) == (2, "invalid"), again.said()
+    assert "the new version was already running on a" in str(again.verdict().findings)
+    assert [len(starts(tmp_path, member)) for member in "ab"] == [2, 1]
+
+
+@nightly
 def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(place, tmp_path):
     """Only one member tries the old version. After `--accept`, the new version is the system's own."""
     start_persistent(place, ALL, new="one-way")

@@ -75,6 +75,11 @@ class InstalledVersions:
         self._selected: dict[str, Version] = {}
         self._program_digests: dict[str, str] = {}
 
+    @property
+    def accepted(self) -> tuple[str, ...]:
+        """The members whose upgrade the user has accepted."""
+        return self._saved.kept
+
     def load(self) -> None:
         """Read what an earlier process saved, if anything."""
         try:

@@ -426,7 +426,7 @@ class FaultExecutor:
         except ValueError as error:
             raise EnvironmentProblem(f"{fault.kind} cannot target {', '.join(members)}: {error}") from None
         require_calls_on_targets(fault, aim, calls)
-        self.versions.begin(calls, before)
+        self.versions.begin(calls, before, is_persistent=self.restores_versions)
         groups = {**roles, STEP_TARGET: frozenset(members)}
         may_exit = {member for name in node.step.may_exit or () for member in groups.get(name, (name,))}
         intent = ev.FaultIntended(

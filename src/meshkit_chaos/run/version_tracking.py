@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec import UNSET, structs
 
+from meshkit_chaos.environments.installed_versions import InstalledVersions
 from meshkit_chaos.environments.protocol import ChangesVersions, Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import LeverCall, MemberState, SelectVersion
@@ -14,10 +15,12 @@ from meshkit_chaos.plan import Plan
 from meshkit_chaos.plan.upgrade_steps import upgrade_nodes
 from meshkit_chaos.run.fault_rollback_verification import ANY_DIGEST
 from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.text_formatting import format_list
 
 _SAME_DIGEST_HINT: Final = (
     "name another version under `upgrade`; if members run an interpreter or a wrapper, list their code under `binaries`"
 )
+_ALREADY_NEW_HINT: Final = "an upgrade must begin with the old version on every member, so deploy the environment again"
 _WRAPPER_HINT: Final = "if the command is a wrapper, name the program that it executes, or list the code under `binaries`"
 
 
@@ -27,6 +30,7 @@ class VersionTracker:
     def __init__(self, plan: Plan, environment: Environment, emit: Callable[[ev.AnyEvent], None]) -> None:
         self._environment, self._emit = environment, emit
         self._targets = {node.step.target.names[0] for node in upgrade_nodes(plan.nodes)}
+        self._members = {one.name for one in plan.environment.members}
         self._source = environment if self._targets and isinstance(environment, ChangesVersions) else None
         self._old: dict[str, ev.MemberUp] = {}
         self._new: dict[str, ev.MemberUp] = {}
@@ -84,13 +88,27 @@ class VersionTracker:
     def _is_unchanged(self, member: str) -> bool:
         return member in self._old and self._new[member].binary_digest == self._old[member].binary_digest
 
-    def begin(self, calls: Iterable[LeverCall], states: Mapping[str, MemberState]) -> None:
+    def _require_old_version(self) -> None:
+        """Raise EnvironmentProblem if a running system had the new version on some members before the run.
+
+        Such a member cannot be upgraded or rolled back. A member whose program is the same in both versions is no obstacle.
+        """
+        versions = self._source and self._source.member_versions
+        accepted = versions.accepted if isinstance(versions, InstalledVersions) else ()
+        new = {one.binary_digest for name, one in self._new.items() if not self._is_unchanged(name)} - {""}
+        members = (one for name, one in self._old.items() if name in self._members)
+        if early := [one.name for one in members if one.name in accepted or one.binary_digest in new]:
+            raise EnvironmentProblem(f"the new version was already running on {format_list(early)}", hint=_ALREADY_NEW_HINT)
+
+    def begin(self, calls: Iterable[LeverCall], states: Mapping[str, MemberState], *, is_persistent: bool) -> None:
         """Note the members that are about to change versions. Raises EnvironmentProblem if that would prove nothing."""
         for call in self._selections(calls):
             if call.member not in self._old:
                 raise EnvironmentProblem(f"the old version of {call.member} is unknown, because it was down before the faults")
             for member in sorted(self._targets & self._unidentified.keys()):  # a failure could not be credited to its build
                 raise self._unidentified[member]
+            if is_persistent:
+                self._require_old_version()
             is_intended = self._source is not None and self._source.old_version.is_same_build
             if all(map(self._is_unchanged, self._targets)) and not is_intended:
                 digest = self._old[call.member].binary_digest[:12]
