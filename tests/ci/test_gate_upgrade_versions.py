@@ -132,8 +132,10 @@ def write_release_project(tmp_path):
     Path("chaos-scenarios.yaml").write_text(SCENARIOS.replace("fault: kill", "fault: upgrade").replace(", hold: 1s", ""))
 
 
-def test_the_advice_clears_the_failure_of_an_outdated_new_version(team, gate, tmp_path):
-    """Only a run with the same environment file can do that."""
+@pytest.mark.parametrize("rerun", ["advised", "own file", "other binaries"])
+def test_a_clean_run_clears_the_failure_of_an_outdated_new_version(team, gate, tmp_path, monkeypatch, rerun):
+    """A run with another file's binaries says nothing about those that failed."""
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     write_release_project(tmp_path)
     team.git("tag", "v1.0.0", team.push())
     team.git("worktree", "add", "--quiet", "--detach", str(tmp_path / "release"))
@@ -146,8 +148,13 @@ def test_the_advice_clears_the_failure_of_an_outdated_new_version(team, gate, tm
         assert record(f"{RUN}{commit} --allow-upgrade --env=lab") == 1
     finally:
         run(["env", "down", "lab"])
-    assert follow(gate(commit)) == 0
-    assert gate(commit)["open"]
+    if rerun == "other binaries":
+        shutil.copytree("app", "debug")
+        Path("debug/symbols").touch()
+        Path("debug.yaml").write_text(Path("live.yaml").read_text().replace("{app: app}", "{app: debug}"))
+    options = " --env=debug.yaml" * (rerun == "other binaries")
+    assert (follow(gate(commit)) if rerun == "advised" else record(RUN + commit + options)) == 0
+    assert gate(commit)["open"] == (rerun != "other binaries")
 
 
 @pytest.mark.parametrize("is_persistent", [False, True])

@@ -25,7 +25,7 @@ from meshkit_chaos.gate.renamed_scenario_results import merge_renamed_results, w
 from meshkit_chaos.gate.scenario_filter_by_branch import candidate_branches, restrict_to_branch
 from meshkit_chaos.gate.separate_environments import with_listed_environments
 from meshkit_chaos.gate.untimed_failures import mark_untimed_failures
-from meshkit_chaos.gate.upgrade_version_check import check_upgrade_versions, without_failures_of_other_upgrades
+from meshkit_chaos.gate.upgrade_version_check import check_upgrade_versions, without_failures_of_other_versions
 from meshkit_chaos.gate.weaker_run_reevaluation import reevaluate_weaker_runs
 from meshkit_chaos.history.data_model import HistoryReader
 from meshkit_chaos.history.working_directory_view import HistorySeenFrom
@@ -71,7 +71,7 @@ def evaluate_gate(
         evidence = reevaluate_weaker_runs(evidence, subject, sources, branch=branch)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)
         evidence = add_identical_build_failures(evidence, reader, policy, subject, sources, overrides_file=overrides.source)
-        evidence = without_failures_of_other_upgrades(evidence, policy, sources)
+        evidence = without_failures_of_other_versions(evidence, policy, sources)
         evidence = without_unknown_variables(evidence, sources)
         evidence = with_verdict_reasons(evidence, sources)
         evidence = mark_untimed_failures(evidence, sources.findings)

@@ -35,6 +35,18 @@ def without_failures_of_old_version(evidence: Evidence, name: str, results: Sequ
     return _without_failures(evidence, {name: failed}, because="it ran other binaries than this commit's")
 
 
+def without_failure_of_other_source(evidence: Evidence, name: str, result: PastScenario) -> Evidence:
+    """Remove a failure with outdated or edited files at the required paths, once the required file has had other digests."""
+    clean = [one for one in evidence.tested.get(name, ()) if not (_used_other_files(one) or one.context.environment)]
+    is_other = _used_other_files(result) and ran_other_binaries(result, clean, anywhere=True)
+    return _without_failures(evidence, {name: [result] * is_other}, because="it ran other binaries than this commit's")
+
+
+def without_failure_of_other_upgrade(evidence: Evidence, name: str, result: PastScenario, *, used: str) -> Evidence:
+    """Remove the failure of an upgrade between other versions than the required ones, which ``used`` describes."""
+    return _without_failures(evidence, {name: [result]}, because="it tested another upgrade than is required", used=used)
+
+
 def without_harder_experiments(evidence: Evidence, sources: ScenarioSources) -> Evidence:
     """Remove each failure that met the required time limits or injected another fault, if its scenario was not committed."""
     cleared = {}
@@ -53,7 +65,9 @@ def _used_other_files(result: PastScenario) -> bool:
     return bool(result.context.edited_files or result.context.checkout)
 
 
-def _without_failures(evidence: Evidence, cleared: Mapping[str, Sequence[PastScenario]], *, because: str) -> Evidence:
+def _without_failures(
+    evidence: Evidence, cleared: Mapping[str, Sequence[PastScenario]], *, because: str, used: str = ""
+) -> Evidence:
     """Remove failures, which are given by scenario, from the evidence, and add a remark on each."""
     if not any(cleared.values()):
         return evidence
@@ -62,7 +76,7 @@ def _without_failures(evidence: Evidence, cleared: Mapping[str, Sequence[PastSce
         name: tuple(one for one in ones if one.result not in cleared.get(name, ())) for name, ones in evidence.against.items()
     }
     remarks = (
-        f"{name} failed at {format_utc_minute(one.at)} with {_describe_files(one)}; that failure does not count, "
+        f"{name} failed at {format_utc_minute(one.at)} with {used or _describe_files(one)}; that failure does not count, "
         f"because {because}"
         for name, results in cleared.items()
         for one in results

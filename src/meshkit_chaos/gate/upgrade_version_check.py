@@ -7,14 +7,16 @@ from collections.abc import Iterator
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.environments.version_overrides import at_version, settings_of
 from meshkit_chaos.gate.binary_sources import binary_paths, from_root, locate
 from meshkit_chaos.gate.deployed_settings_check import disown_results, settings_key
 from meshkit_chaos.gate.environment_file_diff import without_run_options
 from meshkit_chaos.gate.evidence_collection import Evidence
-from meshkit_chaos.gate.experiment_failures import without_failures_of_old_version
-from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure
+from meshkit_chaos.gate.experiment_failures import (
+    without_failure_of_other_source,
+    without_failure_of_other_upgrade,
+    without_failures_of_old_version,
+)
 from meshkit_chaos.gate.last_release_check import OldVersion, compare_with_release
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
@@ -27,9 +29,13 @@ from meshkit_chaos.text_formatting import format_list
 
 
 class _Versions(Struct, frozen=True, kw_only=True):
-    """The versions that a run tested. ``mismatch`` describes them if they are provably not the required ones."""
+    """The versions that a run tested. ``mismatch`` describes them if they are provably not the required ones.
+
+    ``has_own_paths``: the tested version came from the paths that the required environment file names.
+    """
 
     is_upgrade: bool = False
+    has_own_paths: bool = False
     mismatch: str = ""
     doubts: tuple[str, ...] = ()
 
@@ -59,21 +65,16 @@ def check_upgrade_versions(evidence: Evidence, policy: Policy, sources: Scenario
     return evidence
 
 
-def without_failures_of_other_upgrades(evidence: Evidence, policy: Policy, sources: ScenarioSources) -> Evidence:
-    """Remove the failures of upgrades between other versions than the required ones, also those under other commits."""
-    if policy.match != "commit":
-        return evidence
-    against: dict[str, tuple[AttributedFailure, ...]] = {}
-    notes = list(evidence.other_settings)
-    for name, failures in evidence.against.items():
-        for failure in failures:
-            versions = _identify_versions(evidence, policy, sources, failure.result)
+def without_failures_of_other_versions(evidence: Evidence, policy: Policy, sources: ScenarioSources) -> Evidence:
+    """Remove the failures that provably tested other versions than the required ones, also those under other commits."""
+    for name, failures in evidence.against.items() if policy.match == "commit" else ():
+        for result in (one.result for one in failures):
+            versions = _identify_versions(evidence, policy, sources, result)
             if versions.is_upgrade and versions.mismatch:
-                when = format_utc_minute(failure.result.at)
-                notes.append(f"{name} failed at {when}; that failure does not count, because it used {versions.mismatch}")
-            else:
-                against[name] = (*against.get(name, ()), failure)
-    return structs.replace(evidence, against=against, other_settings=tuple(dict.fromkeys(notes)))
+                evidence = without_failure_of_other_upgrade(evidence, name, result, used=versions.mismatch)
+            elif versions.has_own_paths:
+                evidence = without_failure_of_other_source(evidence, name, result)
+    return evidence
 
 
 def _identify_versions(evidence: Evidence, policy: Policy, sources: ScenarioSources, result: PastScenario) -> _Versions:
@@ -89,13 +90,15 @@ def _identify_versions(evidence: Evidence, policy: Policy, sources: ScenarioSour
     if required and ran.upgrade and all(tests_other_version(ran, one) for one in required):
         role = "the old version" if is_upgrade else "the version to upgrade to"
         return _Versions(is_upgrade=is_upgrade, mismatch=f"{ran.path}, in which this build is only {role}")
-    old = OldVersion()
+    old, has_own_paths = OldVersion(), False
     if len(required) == 1:
         old = compare_with_release(result, record, required[0], sources) if is_upgrade else old
         tested, wanted = (at_version(one, "new") if is_upgrade else one for one in (ran, required[0]))
         if mismatch := _describe_other_copy(result, tested, wanted, sources) or old.mismatch:
             return _Versions(is_upgrade=is_upgrade, mismatch=mismatch)
-    return _Versions(doubts=tuple(_describe_doubts(ran, [] if old.is_release else required, is_upgrade=is_upgrade)))
+        has_own_paths = binary_paths(tested) == binary_paths(wanted)
+    doubts = _describe_doubts(ran, [] if old.is_release else required, is_upgrade=is_upgrade)
+    return _Versions(is_upgrade=is_upgrade, has_own_paths=has_own_paths, doubts=tuple(doubts))
 
 
 def _describe_other_copy(
