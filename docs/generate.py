@@ -169,7 +169,7 @@ The verdict is computed only from the journal and the metric samples that the ru
 * An *intent* (`deploy.intended`, `fault.intended`, `revert.intended`, `teardown.intended`) is written to disk before the action
   starts. `fault.intended` includes the actions that revert the fault. If the intent to inject or deploy cannot be written, the
   action is not run. A revert is run even if its intent cannot be written.
-* If the last line is not `run.finished`, the run crashed.
+* If there is no `run.finished`, the run crashed. Only `recover` writes after that event, beginning with `writer.changed`.
 * Sample blocks are stored in `samples/`. A block's name is the first 32 hex digits of its SHA-256, and is recorded in
   `samples.flushed`.
 * Samples from the source `(machine)` describe the [load on the machine](../measuring.md#run-on-a-busy-machine) that runs the

@@ -15,7 +15,7 @@ from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Verdict
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
 from meshkit_chaos.run_journal.sample_data_types import Samples
 from meshkit_chaos.slo import Duration
 from thoroughness import examples
@@ -322,6 +322,40 @@ def test_a_crash_with_a_fault_in_force_is_dirty_until_torn_down() -> None:
         (9 * S, ev.TeardownDone(left=())),
     )
     assert (judge(undone).verdict, judge(undone).environment) == ("inconclusive", "clean")
+
+
+RECOVER = ev.WriterChanged(writer="recover", pid=9, cut=0, reason="the runner had ended")
+
+
+@pytest.mark.parametrize(
+    ("cleanup", "state", "expected"),
+    [
+        (ev.EnvironmentVerified(clean=True, differences=()), "clean", "inconclusive"),
+        (ev.EnvironmentVerified(clean=False, differences=("m2 is down",)), "dirty", "inconclusive"),
+        (ev.SecretLeaked(secret="token", file="logs/m1.log"), "dirty", "invalid"),
+    ],
+)
+def test_a_later_recovery_keeps_the_outcome_and_the_measurements(cleanup, state, expected) -> None:
+    """The run left its environment dirty, so it still cannot pass. Only a leak makes the verdict worse."""
+    differs = ev.EnvironmentVerified(clean=False, differences=("m1 is down",))
+    record = without_events(SyntheticRun().record(), ev.EnvironmentVerified, ev.DeployIntended, ev.TeardownDone)
+    finished = with_events(
+        without_events(record, ev.RunFinished), (20 * S, differs), (21 * S, ev.RunFinished(outcome="completed"))
+    )
+    recovered = with_events(finished, (60 * S, RECOVER), (61 * S, ev.RevertDone(node="leader-dies")), (62 * S, cleanup))
+    before, after = judge(finished), judge(recovered)
+    assert (after.outcome, after.environment, after.verdict) == ("completed", state, expected)
+    assert get_finding(after, "converges") == get_finding(before, "converges")
+    assert "m1 is down" in get_finding(after, "environment").sentence
+    assert bool(get_finding(after, "environment").hint) == (state == "dirty")
+
+
+def test_a_cleanup_does_not_move_a_finished_revert() -> None:
+    """After a crash, the cleanup repeats the revert. Recovery and readiness times still count from the first one."""
+    crashed = without_events(SyntheticRun().record(), ev.RunFinished)
+    (first,) = fault_windows(crashed)
+    (second,) = fault_windows(with_events(crashed, (60 * S, RECOVER), (61 * S, ev.RevertDone(node="leader-dies"))))
+    assert (second.reverted, second.undone) == (first.reverted, first.undone) != (None, None)
 
 
 def test_other_thresholds_are_a_what_if() -> None:

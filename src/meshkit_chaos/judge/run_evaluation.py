@@ -17,7 +17,7 @@ from meshkit_chaos.judge.abort_and_crash_findings import judge_deaths, judge_out
 from meshkit_chaos.judge.failed_starts import judge_failed_starts
 from meshkit_chaos.judge.failures_before_invalid_faults import keep_earlier_failures
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID, is_fault_free, judge_control_run, judge_fault_free_run
-from meshkit_chaos.judge.final_environment_state import determine_environment_state, judge_environment
+from meshkit_chaos.judge.final_environment_state import TORN_DOWN_HINT, determine_environment_state, judge_environment
 from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID, excuse_shortages, judge_machine_resources
 from meshkit_chaos.judge.objective_evaluation_dispatch import judge_objective, judge_rollback
 from meshkit_chaos.judge.run_validity_checks import (
@@ -32,7 +32,7 @@ from meshkit_chaos.judge.tcp_probe_false_passes import discount_connect_only_pro
 from meshkit_chaos.judge.unevaluated_outage_hint import account_for_unevaluated_outages
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, FindingAbout, Verdict, worst_verdict
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run_journal.completed_run_data import Record, without_later_recovery
 from meshkit_chaos.run_journal.tested_build import members_under_test
 from meshkit_chaos.scenario.model import Scenario
 
@@ -51,14 +51,16 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
     recorded = started.plan.scenario
     chosen = scenario or recorded
     versions = record.last(ev.VersionsIdentified)
+    measured = without_later_recovery(record)
     evaluate = partial(_collect_findings, scenario=chosen)
-    findings = _add_machine_finding(record, keep_earlier_failures(record, tuple(evaluate(record)), evaluate))
+    findings = _add_machine_finding(measured, keep_earlier_failures(measured, tuple(evaluate(measured)), evaluate))
+    findings = findings if measured is record else _update_after_recovery(findings, record)
     return Verdict(
         run=started.run,
         scenario=chosen.id,
         title=chosen.title,
         verdict=worst_verdict(finding.verdict for finding in findings if not finding.informational),
-        outcome=outcome_of(record),
+        outcome=outcome_of(measured),
         environment=determine_environment_state(record)[0],
         findings=findings,
         what_if=differs_for_evaluation(chosen, recorded),
@@ -81,6 +83,15 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
         spread=started.plan.injection_window.ns or None,
         aimed=started.plan.aimed,
     )
+
+
+def _update_after_recovery(findings: tuple[Finding, ...], record: Record) -> tuple[Finding, ...]:
+    """Update a finished run's findings with what a later ``recover`` can change: the advice, and the state of the files."""
+    if (hint := judge_environment(record).hint) in ("", TORN_DOWN_HINT):  # nothing is left to recover
+        findings = tuple(structs.replace(one, hint=hint) if one.about == one.id == "environment" else one for one in findings)
+    files = (judge_record_integrity(record), *judge_secret_leaks(record))
+    replaced = {(one.about, one.id) for one in files}
+    return (*files, *(one for one in findings if (one.about, one.id) not in replaced))
 
 
 def not_run_verdict(

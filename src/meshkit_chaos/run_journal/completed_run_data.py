@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import TypeVar, cast
 
 from msgspec import Struct
@@ -78,6 +80,14 @@ class Record:
     def crashed(self) -> bool:
         """Whether the journal does not end with ``run.finished``."""
         return not (self.entries and isinstance(self.entries[-1].event, ev.RunFinished))
+
+
+def without_later_recovery(record: Record) -> Record:
+    """Return a finished run's record as its runner left it, before ``recover`` added a cleanup. Others are unchanged."""
+    for index, (entry, following) in enumerate(pairwise(record.entries)):
+        if isinstance(entry.event, ev.RunFinished) and isinstance(following.event, ev.WriterChanged):
+            return dataclasses.replace(record, entries=record.entries[: index + 1])
+    return record
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -168,8 +178,13 @@ def fault_windows(record: Record) -> tuple[FaultWindow, ...]:
 def _build_fault_windows(record: Record) -> tuple[FaultWindow, ...]:
     """Build the timeline of each fault injection and its revert from a run's journal entries."""
     windows: dict[str, FaultWindow] = {}
+    finished: dict[str, FaultWindow] = {}
     for entry in record.entries:
+        if isinstance(entry.event, ev.WriterChanged) and not finished:  # a cleanup repeats reverts, long after their effect
+            finished = {node: window for node, window in windows.items() if not window.outstanding}
         update_fault_windows(windows, entry)
+    for node, first in finished.items():
+        windows[node] = replace(windows[node], reverted=first.reverted, undone=first.undone, starting=first.starting)
     return tuple(windows.values())
 
 
