@@ -572,7 +572,8 @@ def test_an_upgrade_is_invalid_if_a_member_kept_the_new_version(place, tmp_path,
             os.kill(pid, signal.SIGKILL)
     run.ended()
     wait_for(lambda: all(one.is_member for one in place.alive()), within=60, what=place.left)
-    assert place.command("recover", "web", "--accept")[0] == 0
+    code, out, err = place.command("recover", "web", "--accept")
+    assert (code, "including the new version on a\n" in out) == (0, True), out + err
     steps = (ONE | {"target": {"names": [name]}} for name in names)
     write_project(tmp_path, {"to": OTHER}, *steps, own="1", other="2")
     again = place.run("trial", "--env=web", "--allow-upgrade", out="again")
@@ -587,6 +588,7 @@ def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(pla
     start_persistent(place, ALL, new="one-way")
     run = place.run("trial", "--env=web", "--allow-upgrade")
     assert run.ended() == 3, run.said()
+    before = run.verdict()
     advice = run.printed().partition("current state: meshkit-chaos ")[2].splitlines()[0]
     code, out, err = place.command("recover", "web", "--wait=1m")
     assert code == 3
@@ -596,6 +598,7 @@ def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(pla
     code, out, err = place.command(*shlex.split(advice))
     assert code == 0, out + err
     assert sorted(len(starts(tmp_path, member)) for member in "ab") == [2, 6]
+    assert (run.verdict().outcome, run.verdict().findings[1:]) == ("completed", before.findings[1:])
     again = place.run("trial", "--env=web", "--allow-upgrade", out="again")
     assert (again.ended(), again.verdict().verdict) == (2, "invalid")
 

@@ -61,6 +61,7 @@ from meshkit_chaos.run_journal.completed_run_data import fault_windows
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, kind_of
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_list
 
 _STILL_IN_PROGRESS: Final = "the run is still in progress"
 _RUN_IN_PROGRESS: Final = f"{_STILL_IN_PROGRESS}, or its watchdog is rolling it back"
@@ -278,7 +279,8 @@ def _recover_run(
         )
         return RecoveredRun(run=run, left=outcome.left, message=f"still wrong: {'; '.join(outcome.left)}{hint}", seen=True)
     if outcome.accepted:
-        return RecoveredRun(run=run, message="accepted the current state; any remaining change stays")
+        upgraded = f", including the new version on {format_list(outcome.upgraded)}" if outcome.upgraded else ""
+        return RecoveredRun(run=run, message=f"accepted the current state; any remaining change stays{upgraded}")
     message = "rolled back; the environment is clean" if outcome.acted else "nothing to roll back"
     message += f"; {DATA_NOT_CHECKED}" if _has_unchecked_data(run) else ""
     return RecoveredRun(run=run, message=message)

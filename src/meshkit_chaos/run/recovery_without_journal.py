@@ -6,6 +6,7 @@ The original state of the members is unknown, so they are only required to be ru
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -14,7 +15,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.protocol import ChangesVersions, CleansUpOtherRuns, HasHealthChecks
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.logs import logger
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops
@@ -37,16 +38,18 @@ _POLL_INTERVAL_S: Final = 0.2
 async def accept_current_state(folder: Path) -> RecoveryResult:
     """Mark an environment as recovered in its current state, if every member is up, not paused, and ready."""
     with lease_for_recovery(folder, RecoveryOptions(writer="recover", reason="")):
-        environment = _open_existing(folder)
+        environment, upgraded = _open_existing(folder), list[str]()
         try:
             problems = await describe_not_serving(environment, environment.state.description)
             if not problems and isinstance(environment, ChangesVersions):
+                with suppress(EnvironmentProblem):  # the names are only for the message
+                    upgraded = sorted(await environment.member_versions.find_upgraded_members())
                 await environment.member_versions.finish()
         finally:
             await environment.close()
         if not problems:
             mark_accepted(folder)
-        return RecoveryResult(acted=not problems, left=problems, accepted=not problems)
+        return RecoveryResult(acted=not problems, left=problems, accepted=not problems, upgraded=tuple(upgraded))
 
 
 async def recover_without_journal(folder: Path, run_folder: Path, *, known_dirty: bool) -> RecoveryResult:

@@ -58,6 +58,8 @@ class RecoveryResult:
     unwritten: tuple[str, ...] = ()
     accepted: bool = False
     left_to_owner: bool = False
+    upgraded: tuple[str, ...] = ()
+    """The members that keep the new version after an acceptance."""
 
     @property
     def members_restored(self) -> bool:
