@@ -77,7 +77,8 @@ def find_failed_night(
     nights = [night for night in found if (night.first if new else night.current or name)]
     nights = [night for night in nights if not good or _is_in_line_with(options, night, good)]
     if len(nights) > 1:
-        logger.info(f"also failing, but not part of this search: {format_list(night.failed.scenario for night in nights[1:])}")
+        others = (f"{one.failed.scenario} at {one.failed.subject.get('commit', '?')[:10]}" for one in nights[1:])
+        logger.info(f"also failing, but not part of this search: {format_list(others)}")
     return next(iter(nights), None)
 
 
