@@ -244,3 +244,22 @@ def test_a_failure_on_a_current_environment_is_not_cleared_by_a_lucky_pass(team,
     later = team.push()
     assert record(RUN + later) == 0
     assert (gate(commit)["open"], gate(later)["open"]) == (False, False)
+
+
+@pytest.mark.nightly
+def test_the_gate_quotes_a_failed_restoration_that_a_pass_replaced(team, gate):
+    """A new deployment never returns to the first version. The replaced run's settings are not attributed to the pass."""
+    write_layout("upgrade", "2; touch converted")
+    Path("app/main.sh").write_text(f"test -e converted && echo 'unknown format' && exit 1\n{MAIN}")
+    Path("live.yaml").write_text(Path("lab.yaml").read_text().replace("env: {", "env: {LIVE: x, "))
+    commit = team.push()
+    assert run(["env", "up", "live.yaml", "--allow-commands"]) == 0
+    try:
+        assert record(f"{RUN}{commit} --env=lab --allow-upgrade") == 3
+    finally:
+        run(["recover", "lab", "--accept", "--wait=2m"])
+        assert run(["env", "down", "lab"]) == 0
+    assert record(RUN + commit) == 0
+    decision = gate(commit)
+    assert (decision["open"], "could not be restored" in str(decision["items"][0]["notes"])) == (True, True)
+    assert "live.yaml" not in str(decision["notes"])

@@ -63,7 +63,7 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
             if dropped and (source := run.source_of_settings(sources)):
                 detail = f", which differ from this build's {run.own.path} in: {format_list(run.changed)}"
                 evidence = disown_results(evidence, name, dropped, used=f"the settings in {source}", detail=detail)
-            else:
+            elif dropped or settings_key(results[0]) == key:  # a replaced result's settings would be taken for the pass's
                 is_listed = run.own.path in policy.environments.paths
                 other_file = () if is_listed else _describe_other_file(evidence, sources, sample, run.own)
                 for difference in (*run.describe_differences(), *other_file, *_describe_unverified_build(sample, run.own)):

@@ -70,6 +70,8 @@ def with_verdict_reasons(evidence: Evidence, sources: ScenarioSources) -> Eviden
     """
     newest = (group[0] for results in evidence.tested.values() for group in group_by_cluster(results).values())
     undecided = {(one.invocation, one.scenario) for one in newest if one.verdict in ("inconclusive", "invalid")}
+    dirty = (one for results in evidence.tested.values() for one in results if one.environment == "dirty")
+    undecided.update((one.invocation, one.scenario) for one in dirty if one.verdict == "inconclusive")
     own = {result.invocation for results in evidence.tested.values() for result in results}
 
     def explain(result: PastScenario) -> PastScenario:

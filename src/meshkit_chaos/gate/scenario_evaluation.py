@@ -173,6 +173,10 @@ def _replacement_notes(case: RequiredScenario) -> Iterator[str]:
     if replaced := [one for one in case.own if one.verdict == "inconclusive" and one not in current]:
         newest = f"{format_utc_minute(replaced[0].at)} ({replaced[0].invocation})"
         yield f"a newer result replaced {format_count(len(replaced), 'inconclusive result')}, the last from {newest}"
+    if dirty := next((one for one in replaced if one.environment == "dirty"), None):  # its cleanup may have lost data
+        reasons = (one.sentence for run in dirty.runs for one in run.objectives if one.verdict == "inconclusive")
+        why = next(filter(None, reasons), "the environment was left dirty")
+        yield f"in the replaced result from {format_utc_minute(dirty.at)}, {why}"
 
 
 def _check_missing_result(case: RequiredScenario) -> Item | None:
