@@ -37,8 +37,9 @@ def without_failures_of_old_version(evidence: Evidence, name: str, results: Sequ
 
 def without_failure_of_other_source(evidence: Evidence, name: str, result: PastScenario) -> Evidence:
     """Remove a failure with outdated or edited files at the required paths, once the required file has had other digests."""
-    clean = [one for one in evidence.tested.get(name, ()) if not (_used_other_files(one) or one.context.environment)]
-    is_other = _used_other_files(result) and ran_other_binaries(result, clean, anywhere=True)
+    clean = [one for one in evidence.tested.get(name, ()) if not _used_other_files(one)]
+    has_required_run = any(not one.context.environment for one in clean)
+    is_other = has_required_run and _used_other_files(result) and ran_other_binaries(result, clean, anywhere=True)
     return _without_failures(evidence, {name: [result] * is_other}, because="it ran other binaries than this commit's")
 
 

@@ -31,7 +31,7 @@ from meshkit_chaos.text_formatting import format_list
 class _Versions(Struct, frozen=True, kw_only=True):
     """The versions that a run tested. ``mismatch`` describes them if they are provably not the required ones.
 
-    ``has_own_paths``: the tested version came from the paths that the required environment file names.
+    ``has_own_paths``: the tested version is source from the paths that the required environment file names.
     """
 
     is_upgrade: bool = False
@@ -96,7 +96,8 @@ def _identify_versions(evidence: Evidence, policy: Policy, sources: ScenarioSour
         tested, wanted = (at_version(one, "new") if is_upgrade else one for one in (ran, required[0]))
         if mismatch := _describe_other_copy(result, tested, wanted, sources) or old.mismatch:
             return _Versions(is_upgrade=is_upgrade, mismatch=mismatch)
-        has_own_paths = binary_paths(tested) == binary_paths(wanted)
+        is_source = not any(one.build for one in tested.binaries.values())  # a rebuild may change a digest without an edit
+        has_own_paths = is_source and binary_paths(tested) == binary_paths(wanted)
     doubts = _describe_doubts(ran, [] if old.is_release else required, is_upgrade=is_upgrade)
     return _Versions(is_upgrade=is_upgrade, has_own_paths=has_own_paths, doubts=tuple(doubts))
 
