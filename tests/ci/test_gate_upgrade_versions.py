@@ -218,7 +218,7 @@ WRONG_VERSIONS = ["earlier worktree", "earlier copy", "edited worktree", "edited
 @pytest.mark.parametrize(
     ("old", "is_persistent"), [*product(WRONG_VERSIONS, [False]), *product(["copy", "earlier copy"], [True])]
 )
-def test_an_old_version_is_identified_by_its_content(team, gate, tmp_path, monkeypatch, old, is_persistent):
+def test_an_old_version_is_identified_by_its_content(team, gate, tmp_path, monkeypatch, capsys, old, is_persistent):
     """Only the unchanged copy is the last release, and it needs no note."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     commit = prepare_old_version(team, tmp_path, old, "")
@@ -228,6 +228,7 @@ def test_an_old_version_is_identified_by_its_content(team, gate, tmp_path, monke
         assert record(f"{RUN}{commit} --allow-upgrade --env={'lab' if is_persistent else 'live.yaml'}") == 0
     finally:
         run(["env", "down", "lab"])
+    assert ("the upgrade's old version" in capsys.readouterr().err) == (old in ("edited worktree", "untracked file"))
     decision = gate(commit)
     assert (decision["open"], "last release is v1.1.0" in str(decision)) == (old == "copy", old != "copy")
     assert "another old version" not in str(decision)

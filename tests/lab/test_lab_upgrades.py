@@ -534,9 +534,8 @@ def test_the_first_version_is_restored_after_the_runner_is_killed(place, tmp_pat
         assert not ignored & 1 << signal.SIGTERM - 1
 
 
-@pytest.mark.parametrize("then", ["removed", *(pytest.param(one, marks=nightly) for one in ("accepted", "redeployed"))])
-def test_a_crashed_run_needs_no_recovery_after_env_down(place, monkeypatch, then):
-    """Its faults ended with the members, although its journal does not say so."""
+def crash_after_canary(place: Sandbox):
+    """Upgrade one member of a persistent environment, kill the runner and its watchdog, and return the run."""
     start_persistent(place, ONE, {"wait": "30s"})
     run = place.run("trial", "--env=web", "--allow-upgrade")
     run.reached(ev.RevertDone)
@@ -545,6 +544,13 @@ def test_a_crashed_run_needs_no_recovery_after_env_down(place, monkeypatch, then
             os.kill(pid, signal.SIGKILL)
     run.ended()
     wait_for(lambda: all(one.is_member for one in place.alive()), within=60, what=place.left)
+    return run
+
+
+@pytest.mark.parametrize("then", ["removed", *(pytest.param(one, marks=nightly) for one in ("accepted", "redeployed"))])
+def test_a_crashed_run_needs_no_recovery_after_env_down(place, monkeypatch, then):
+    """Its faults ended with the members, although its journal does not say so."""
+    run = crash_after_canary(place)
     if then == "accepted":
         assert place.command("recover", "web", "--accept")[0] == 0
         monkeypatch.setattr("tempfile.tempdir", str(place.temporary))
@@ -564,14 +570,7 @@ def test_a_crashed_run_needs_no_recovery_after_env_down(place, monkeypatch, then
 @pytest.mark.parametrize("names", [["a"], ["b"], ["a", "b"], ["b", "a"]])
 def test_an_upgrade_is_invalid_if_a_member_kept_the_new_version(place, tmp_path, names):
     """Only `a` was upgraded and accepted. The order of the targets is irrelevant, and no member is restarted."""
-    start_persistent(place, ONE, {"wait": "30s"})
-    run = place.run("trial", "--env=web", "--allow-upgrade")
-    run.reached(ev.RevertDone)
-    for pid in (run.watchdog, run.hang(), run.process.pid):
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGKILL)
-    run.ended()
-    wait_for(lambda: all(one.is_member for one in place.alive()), within=60, what=place.left)
+    crash_after_canary(place)
     code, out, err = place.command("recover", "web", "--accept")
     assert (code, "including the new version on a\n" in out) == (0, True), out + err
     steps = (ONE | {"target": {"names": [name]}} for name in names)
