@@ -9,7 +9,7 @@ from gate_repository import git
 from in_process_cli import command
 from life_model import MESH, SLOW
 from msgspec import structs
-from real_repository import commit_and_push, imported_run, start_repository
+from real_repository import commit_and_push, imported_run, start_repository, write_scenarios
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
 from meshkit_chaos.bisect.inputs_from_history import RecordedFailure, find_recorded_failures
@@ -162,6 +162,16 @@ def test_bisect_names_what_it_has_searched_in_vain(tmp_path, monkeypatch):
     imported_run()
     error = command("bisect", "--branch=main").err
     assert ("a failed on main" in error, "with --branch" in error) == (True, True)
+
+
+def test_bisect_names_the_commit_of_a_failure_that_it_does_not_search(tmp_path, monkeypatch):
+    """Two scenarios fail at the same commit."""
+    start_repository(tmp_path, monkeypatch)
+    write_scenarios("a", "b")
+    Path("mesh.yaml").write_text(MESH % SLOW)
+    bad = commit_and_push()
+    imported_run()
+    assert f"not part of this search: b at {bad[:10]}" in command("bisect").err
 
 
 def test_a_good_commit_is_not_paired_with_a_failure_on_another_branch(tmp_path, monkeypatch):

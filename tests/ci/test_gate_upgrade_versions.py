@@ -157,6 +157,28 @@ def test_a_clean_run_clears_the_failure_of_an_outdated_new_version(team, gate, t
     assert gate(commit)["open"] == (rerun != "other binaries")
 
 
+@pytest.mark.parametrize("case", ["edited source", "edited settings", "edited settings and a rebuilt program"])
+def test_a_failure_with_another_file_is_cleared_only_by_other_source(team, gate, case):
+    """A rebuild may change a digest without an edit, and edited settings leave the digests equal."""
+    write_project(broken="")
+    text = ENVIRONMENT.replace("path: app,", "path: app, build: ['true'],") if "built" in case else ENVIRONMENT
+    Path("lab.yaml").write_text(text)
+    Path("other.yaml").write_text(text)
+    Path("conf/main.sh").write_text(f'test -n "$UNSAFE" && {BUG}')
+    Path(".gitignore").write_text("stamp\n")
+    commit = team.push()
+    Path("app/stamp").write_text("first build")
+    if "settings" in case:
+        Path("other.yaml").write_text(text.replace("env: {", "env: {UNSAFE: '1', "))
+    else:
+        Path("app/main.sh").write_text(f"UNSAFE=1\n{MAIN}")
+    assert record(f"{RUN}{commit} --env=other.yaml") == 1
+    team.git("checkout", "--quiet", ".")
+    Path("app/stamp").write_text("second build")
+    assert record(RUN + commit) == 0
+    assert gate(commit)["open"] == (case == "edited source")
+
+
 @pytest.mark.parametrize("is_persistent", [False, True])
 @pytest.mark.parametrize(("old", "counts"), [("HEAD~3", True), ("HEAD~2", True), ("HEAD~1", False), ("v1.0.0", False)])
 def test_an_old_version_in_a_worktree_must_have_the_releases_source(
