@@ -571,8 +571,10 @@ def test_a_crashed_run_needs_no_recovery_after_env_down(place, monkeypatch, then
 def test_an_upgrade_is_invalid_if_a_member_kept_the_new_version(place, tmp_path, names):
     """Only `a` was upgraded and accepted. The order of the targets is irrelevant, and no member is restarted."""
     crash_after_canary(place)
+    assert json.loads(place.command("env", "status", "--format=json")[1])[0]["upgraded"] == ["a"]
     code, out, err = place.command("recover", "web", "--accept")
     assert (code, "including the new version on a\n" in out) == (0, True), out + err
+    assert "upgraded to the new version: a\n" in place.command("env", "status")[1]
     steps = (ONE | {"target": {"names": [name]}} for name in names)
     write_project(tmp_path, {"to": OTHER}, *steps, own="1", other="2")
     again = place.run("trial", "--env=web", "--allow-upgrade", out="again")

@@ -6,13 +6,15 @@ An environment or member that cannot be read or observed does not hide the statu
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
+from meshkit_chaos.environments.installed_versions import InstalledVersions
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.environments.protocol import LocatesMembers
+from meshkit_chaos.environments.protocol import ChangesVersions, LocatesMembers
 from meshkit_chaos.environments.state_directory import (
     EnvironmentState,
     is_held,
@@ -24,6 +26,7 @@ from meshkit_chaos.environments.state_directory import (
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, EnvironmentProblem
 from meshkit_chaos.faults import MemberState
 from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED, NOT_RESTORED, format_recover_command
+from meshkit_chaos.text_formatting import format_list
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,7 +35,8 @@ class EnvironmentStatus:
 
     ``members`` describes the state of each member, and ``unseen`` names the members whose state is unknown. ``addresses`` holds
     each member's addresses by port name. ``dirty`` lists what is wrong with the environment. If ``found_by_run`` is set, that
-    list describes how a run left the environment, and may be outdated.
+    list describes how a run left the environment, and may be outdated. ``upgraded`` names the members that an upgrade has
+    given the new version.
     """
 
     id: str
@@ -45,6 +49,7 @@ class EnvironmentStatus:
     open_run: str = ""
     needs_recover: bool = False
     warning: str = ""
+    upgraded: tuple[str, ...] = ()
 
     @property
     def exit_code(self) -> int:
@@ -64,6 +69,7 @@ class EnvironmentStatus:
             "open_run": self.open_run,
             "needs_recover": self.needs_recover,
             **({"warning": self.warning} if self.warning else {}),
+            **({"upgraded": list(self.upgraded)} if self.upgraded else {}),
         }
 
     def format_lines(self) -> list[str]:
@@ -81,6 +87,7 @@ class EnvironmentStatus:
             f"{self.id}: {states or 'not deployed'}{run}{dirty_note}",
             *(f"  - {difference}" for difference in self.dirty),
             *([f"  warning: {self.warning}"] if self.warning else []),
+            *([f"  upgraded to the new version: {format_list(self.upgraded)}"] if self.upgraded else []),
             *unknown_lines,
             *format_addresses(self.addresses, self.location),
         ]
@@ -90,6 +97,7 @@ def check_environment_status(environment_id: str) -> EnvironmentStatus:
     """Observe every member of a persistent environment and return its status. An unregistered one has no members."""
     folder = environment_folder(environment_id)
     states: dict[str, MemberState | ChaosError] = {}
+    upgraded: tuple[str, ...] = ()
     try:
         environment = open_environment(folder)
     except EnvironmentProblem as error:
@@ -99,7 +107,8 @@ def check_environment_status(environment_id: str) -> EnvironmentStatus:
         states.update(dict.fromkeys((member.name for member in (state.description.members if state else ())), error))
     else:
         state = environment.state if environment is not None else None
-        states.update(asyncio.run(_observe_members(environment)) if environment is not None else {})
+        observed, upgraded = asyncio.run(_observe_members(environment)) if environment is not None else ({}, ())
+        states.update(observed)
     addresses, location = locate_members(folder, state) if state is not None else ({}, "")
     quarantine, unfinished = load_quarantine(folder), load_open_run(folder)
     return EnvironmentStatus(
@@ -113,15 +122,29 @@ def check_environment_status(environment_id: str) -> EnvironmentStatus:
         open_run=unfinished.run if unfinished is not None else "",
         needs_recover=unfinished is not None and not is_held(folder, by="`env status`"),
         warning=f"after the run in {unchecked.run}, {DATA_NOT_CHECKED}" if (unchecked := load_unchecked_data(folder)) else "",
+        upgraded=upgraded,
     )
 
 
-async def _observe_members(environment: StandingEnvironment) -> dict[str, MemberState | EnvironmentProblem]:
-    """Return each member's state, or the error that prevented observing it, and close the environment."""
+async def _observe_members(
+    environment: StandingEnvironment,
+) -> tuple[dict[str, MemberState | EnvironmentProblem], tuple[str, ...]]:
+    """Return each member's state or the error in observing it, and the upgraded members. Closes the environment."""
     try:
-        return await environment.observe_each()
+        return await environment.observe_each(), await _find_upgraded_members(environment)
     finally:
         await environment.close()
+
+
+async def _find_upgraded_members(environment: StandingEnvironment) -> tuple[str, ...]:
+    """Return the members that have the new version. Only a deployed environment remembers an accepted upgrade."""
+    if not environment.state.description.upgrade or not isinstance(environment, ChangesVersions):
+        return ()
+    versions = environment.member_versions
+    names = set(versions.accepted if isinstance(versions, InstalledVersions) else ())
+    with suppress(EnvironmentProblem):  # the members' states or the dirty reasons show the problem
+        names.update(await versions.find_upgraded_members())
+    return tuple(sorted(names))
 
 
 def _describe_member_state(state: MemberState | ChaosError) -> str:
