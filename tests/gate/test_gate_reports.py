@@ -164,6 +164,23 @@ def test_an_inconclusive_result_is_explained_by_its_objective() -> None:
     assert item.sentence.endswith(result.runs[0].objectives[0].sentence)
 
 
+@pytest.mark.parametrize(
+    ("between", "first_bad"),
+    [
+        ([("inconclusive", "m1")], "m3"),
+        ([("invalid", "m1"), ("inconclusive", "m1")], "m3"),
+        ([("inconclusive", "m2"), ("inconclusive", "m1")], "m2"),
+        ([("fail", "m1")], "m1"),
+    ],
+)
+def test_an_undecided_run_of_the_good_commit_does_not_begin_a_streak(between, first_bad) -> None:
+    """Such a run may only have been interrupted."""
+    nights = (("inconclusive", "m3"), *between, ("pass", "m1"))
+    results = [make_result(verdict, hours=2 + age, commit=commit) for age, (verdict, commit) in enumerate(nights)]
+    (item,) = make_decision(make_history(*results), subject=Subject(pairs={"commit": "m3"})).items
+    assert (item.first_bad.subject["commit"], item.last_good.subject["commit"]) == (first_bad, "m1")
+
+
 @pytest.mark.parametrize("rerun", [("pass", "m1"), ("pass", "m0"), ("fail", "m2")])
 def test_a_rerun_of_an_old_commit_does_not_move_first_bad(rerun) -> None:
     """The streak still begins with the first failure of m2."""

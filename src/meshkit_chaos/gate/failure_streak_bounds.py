@@ -60,16 +60,22 @@ def _scan_streak(
 ) -> tuple[Sighting | None, Sighting | None]:
     """Find where a scenario's streak of bad results began, in ``results`` that are ordered newest first.
 
-    Returns the oldest bad result of the streak, and the good result before it.
+    Returns the oldest bad result of the streak, and the good result before it. An undecided run of the good commit, such as an
+    interrupted one, does not begin the streak of a later commit.
     """
-    first_bad = None
+    bad: list[PastScenario] = []
     for result in results:
         if not passed_without_override(case, result):
-            failed = "fail" in (result.verdict, *result.objectives.values())
-            first_bad = _to_sighting(result) if failed or code != "failed" else first_bad
-        elif first_bad is not None or (code != "failed" and not (code == "missing" and result in case.own)):
-            return first_bad, _to_sighting(result)
-    return first_bad, None
+            bad += [result] if _has_failed(result) or code != "failed" else []
+        elif bad or (code != "failed" and not (code == "missing" and result in case.own)):
+            commit = result.subject.get("commit")
+            bad = [one for one in bad if _has_failed(one) or one.subject.get("commit") != commit] or bad
+            return _to_sighting(bad[-1]) if bad else None, _to_sighting(result)
+    return _to_sighting(bad[-1]) if bad else None, None
+
+
+def _has_failed(result: PastScenario) -> bool:
+    return "fail" in (result.verdict, *result.objectives.values())
 
 
 def _to_sighting(result: PastScenario) -> Sighting:
