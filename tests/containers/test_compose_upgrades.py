@@ -156,7 +156,7 @@ def test_a_restart_policy_does_not_hide_a_crash_of_the_new_version(corner, engin
         engine.docker("restart", container)
     run.ended(within=180)
     # A poll can see the container during its restart. That records a failed start too, but one that the verdict excuses.
-    cause = "could not start with the new version" if verdict == "fail" else "stopped through the Docker API"
+    cause = "did not stay up with the new version" if verdict == "fail" else "stopped through the Docker API"
     findings = [one.sentence for one in run.verdict().findings if one.verdict == verdict and not one.informational]
     assert (run.verdict().verdict, any(cause in one for one in findings)) == (verdict, True), run.said()
 

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 from lab_runs import Sandbox, assert_passed, wait_for
-from versioned_servers import ALL, BACK, ONE, URL, starts, write_project, write_server
+from versioned_servers import ALL, BACK, ONE, URL, add_set_workload, starts, write_project, write_server
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
@@ -426,17 +426,6 @@ def test_a_failure_behind_a_wrapper_is_credited_to_the_program(place, tmp_path, 
     assert set(run.verdict().binaries.values()) == {digest(Path("/bin/false")) if verdict == "fail" else ""}
 
 
-def add_set_workload(folder: Path, **objective) -> None:
-    scenarios = json.loads((folder / "chaos-scenarios.yaml").read_text())
-    operations = {
-        "add": {"http": {"url": URL + "${value}?${key}"}},
-        "read": {"http": {"url": URL + "all?${key}"}, "value": {"pattern": r"(\d+)"}},
-    }
-    scenarios["workloads"] = {"values": {"model": "set", "members": "random", "operations": operations}}
-    scenarios["scenarios"][0]["objectives"].append({"consistent": "values"} | objective)
-    (folder / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))
-
-
 def share_values(folder: Path) -> None:
     for file in ("server.py", "other.py"):
         source = (folder / file).read_text().replace('else "values")', 'else starts + ".values")')
@@ -620,7 +609,8 @@ def test_the_restored_version_must_work_and_have_its_data(place, tmp_path, new, 
     assert place.command("env", "up", "web.yaml")[0] == 0
     run = place.run("trial", "--env=web", "--allow-upgrade")
     assert (run.ended(within=90), problem in run.said()) == (3 if problem else 0, True), run.said() + run.printed()
-    assert ("recover web --accept" in place.command("env", "status", "web")[1]) == bool(problem)
+    advice = "until you repair its data and run `meshkit-chaos recover web --accept"
+    assert (advice in place.command("env", "status", "web")[1]) == bool(problem)
     assert place.command("recover", "web", "--wait=1m")[0] == (3 if problem else 0)
     assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
 

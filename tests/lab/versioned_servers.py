@@ -97,3 +97,14 @@ def write_project(folder: Path, upgrade: dict, *steps: dict, own: str = "2", oth
 def starts(folder: Path, member: str) -> list[str]:
     """Return each start of a member as its version, the version that wrote its data, and its file ``mode``."""
     return [line[2:] for line in (folder / "starts").read_text().splitlines() if line.startswith(member)]
+
+
+def add_set_workload(folder: Path, **objective) -> None:
+    scenarios = json.loads((folder / "chaos-scenarios.yaml").read_text())
+    operations = {
+        "add": {"http": {"url": URL + "${value}?${key}"}},
+        "read": {"http": {"url": URL + "all?${key}"}, "value": {"pattern": r"(\d+)"}},
+    }
+    scenarios["workloads"] = {"values": {"model": "set", "members": "random", "operations": operations}}
+    scenarios["scenarios"][0]["objectives"].append({"consistent": "values"} | objective)
+    (folder / "chaos-scenarios.yaml").write_text(json.dumps(scenarios))

@@ -34,7 +34,10 @@ def judge_failed_starts(record: Record) -> Iterator[Finding]:
         step += describe_file_damage(record, window, event.member) or f" ({event.node})"
         excuse = _find_other_cause(record, event, since=event.unready_since or window.intended, until=entry.t)
         how = f"with the {window.version} version" if window.version else "again"
-        sentence = f"{event.member} could not start {how} {step}: {event.reason}"
+        what = f"could not start {how}"
+        if event.reason.startswith(ev.EXITED_AFTER_START):
+            what = f"did not stay up {how if window.version else 'when it was started'}"
+        sentence = f"{event.member} {what} {step}: {event.reason}"
         if event.unready_since:
             sentence = f"{event.member} was no longer ready after the upgrade ({event.node}): {event.reason}"
         slow = "" if event.exited else "; if it only needs more time, raise `ready.within` and `rollback.within`"

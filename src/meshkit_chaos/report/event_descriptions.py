@@ -211,6 +211,12 @@ def _describe_start(event: ev.RunStarted) -> EventDescription:
     return EventDescription("start", f"{plan.scenario.title} [{plan.scenario.id}] (seed {plan.seed}{repeat}{injection})")
 
 
+def _describe_failed_start(event: ev.StartFailed) -> str:
+    if event.unready_since:
+        return "is no longer ready"
+    return "did not stay up after its start" if event.reason.startswith(ev.EXITED_AFTER_START) else "could not start again"
+
+
 def _describe_deployment(event: ev.DeployDone) -> EventDescription:
     """Describe a finished deployment, with the members and dependencies that are up."""
     members = tuple(member.name for member in event.members if not member.dependency)
@@ -252,9 +258,7 @@ _STEP_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.MembersStarted: lambda _: EventDescription("wait", "the started members are not ready yet"),
     ev.RevertIntended: lambda e: EventDescription("revert", format_calls(e.calls) or format_members(e.members)),
     ev.RevertDone: lambda e: EventDescription("reverted", f"{e.node} was acknowledged", "detail"),
-    ev.StartFailed: lambda e: EventDescription(
-        "start", f"{e.member} is no longer ready" if e.unready_since else f"{e.member} could not start again", "alarm"
-    ),
+    ev.StartFailed: lambda e: EventDescription("start", f"{e.member} {_describe_failed_start(e)}", "alarm"),
     ev.RevertFailed: lambda e: EventDescription("revert", f"{e.node} failed: {e.reason}", "alarm"),
     ev.HoldDone: lambda e: EventDescription("hold", f"{e.node} has ended", "detail"),
     ev.ConditionDone: _describe_wait,

@@ -73,7 +73,7 @@ class FailedStarts:
         else:
             return None
         self._recent.pop(member, None)
-        return self._report(node, ExitedAtStartUp("it exited soon after its start", hint=output, member=member), active)
+        return self._report(node, ExitedAtStartUp(ev.EXITED_AFTER_START, hint=output, member=member), active)
 
     def _report(self, node: str, error: FailedStart, active: Collection[InjectionProof]) -> ev.StartFailed:
         self.down.add(error.member)

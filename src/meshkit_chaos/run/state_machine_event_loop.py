@@ -126,6 +126,9 @@ class Engine:
         self._added_before: dict[str, set[Hashable]] = {}
         self._before: dict[str, MemberState] | None = None
         self._deaths: DeathDetector | None = None
+        self._observing = asyncio.Lock()
+        """Held while members are checked for deaths, or restarted by the verification, so that neither confuses a check."""
+        self._has_undone_faults = plan.quiet
         self._pending_intents: dict[str, tuple[str, ...]] = {}
         self._journal_error = ""
         self._verified_clean = False
@@ -411,6 +414,7 @@ class Engine:
         await self._executor.versions.update_record()
         await self._executor.undo_late_effects(self._executor.versions.expected_states(self._before))
         await self._start_exited_members()
+        self._has_undone_faults = True
         restores = self._executor.restores_versions and self._executor.versions.has_moved_members
         if restores and self._state.abort:  # the new version may be broken, so nothing waits for it
             await self._conclude_verification(await self._restore_first_version(()), unstable=(), measured=False)
@@ -434,9 +438,9 @@ class Engine:
                 break
             await asyncio.sleep(0.05)  # a member may serve, learn that another one leads, and restart
             await self._start_exited_members()
-        if after is not None and self._record_deaths(
-            after, self._expected_unavailable()
-        ):  # deaths during the wait for indicators
+        async with self._observing:  # a member may have died since the last check
+            is_redeployed = after is not None and await self._record_deaths(after, self._expected_unavailable())
+        if is_redeployed:
             after, differences = await self._compare_with_fingerprint()
         if after is not None:
             self.emit(ev.FingerprintTaken(when="after", members=after))
@@ -561,10 +565,12 @@ class Engine:
         """Start the members that exited as the scenario allows, and restore sidecars. The verification reports any failure."""
         if members := self._executor.may_exit:
             await self._check_members()
-            states = (await compare_with_fingerprint(self._environment, self._before))[0] or {}
-            calls = tuple(Start(name) for name, state in states.items() if name in members and not state.up)
-            await run_undo_calls(self._environment, calls, self._plan.scenario.rollback.within.ns)
-        await restore_sidecars(self._environment, self._before)
+        async with self._observing:
+            if members:
+                states = (await compare_with_fingerprint(self._environment, self._before))[0] or {}
+                calls = tuple(Start(name) for name, state in states.items() if name in members and not state.up)
+                await run_undo_calls(self._environment, calls, self._plan.scenario.rollback.within.ns)
+            await restore_sidecars(self._environment, self._before)
 
     async def _observe_final_state(self) -> None:
         """End a run without faults: wait for late samples and ongoing outages, then observe the members once more."""
@@ -637,39 +643,43 @@ class Engine:
         self._notify(do.TimerFired("over"))  # wake the loop
 
     async def _watch_members(self) -> None:
-        """Poll the members in the background, to detect any that exit without an active fault."""
+        """Poll the members for as long as the sampling lasts, to detect any that exit without an active fault.
+
+        The polling pauses while the verification looks for late effects of faults, which are no deaths.
+        """
         while True:
             await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
-            if self._state.stage not in ("verifying", "tearing", "over"):
+            if self._has_undone_faults or self._state.stage not in ("verifying", "tearing", "over"):
                 await self._check_members()
 
     async def _check_members(self) -> None:
         """Observe the members once, update the evidence of active faults, and record unexpected deaths."""
         if self._deaths is None:
             return
-        under_fault, revision = self._expected_unavailable(), self._executor.revision
-        states = (await compare_with_fingerprint(self._environment, self._before))[
-            0
-        ] or {}  # a failed observation proves nothing
-        if states:
+        async with self._observing:
+            under_fault, revision = self._expected_unavailable(), self._executor.revision
+            states, _ = await compare_with_fingerprint(self._environment, self._before)
+            if not states:  # a failed observation proves nothing
+                return
             self._executor.add_observation(revision, states)
-        self._record_deaths(states, under_fault | self._expected_unavailable())
-        for member in sorted(self._deaths.dead - under_fault):
-            if member in states:
-                await self._executor.explain_exit(member, is_up=states[member].up)
-        await self._executor.record_moved_members(revision, states)
+            await self._record_deaths(states, under_fault)
+            await self._executor.record_moved_members(revision, states)
 
-    def _record_deaths(self, states: dict[str, MemberState], under_fault: frozenset[str]) -> bool:
-        """Record the members that died, and return whether one of them was in fact redeployed from outside.
+    async def _record_deaths(self, states: dict[str, MemberState], under_fault: frozenset[str]) -> bool:
+        """Record the members that died or failed to start, and return whether one of them was in fact redeployed from outside.
 
         After a redeployment, binaries and configurations are no longer compared with the fingerprint.
         """
-        died = tuple(self._deaths.detect(states, under_fault)) if self._deaths is not None else ()
+        if self._deaths is None:
+            return False
+        died = tuple(self._deaths.detect(states, under_fault | self._expected_unavailable()))
         for event in died:
             self.emit(event)
         deployed = any(isinstance(event, ev.MemberDied) and event.detail.startswith(ev.REDEPLOYED) for event in died)
         if deployed and self._before is not None:
             self._before = ignore_digests(self._before)
+        for member in sorted(self._deaths.dead.intersection(states) - under_fault):
+            await self._executor.explain_exit(member, is_up=states[member].up)
         return deployed
 
     async def _stop_all(self) -> None:

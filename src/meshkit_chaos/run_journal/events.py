@@ -243,6 +243,10 @@ class MembersStarted(Event, frozen=True, kw_only=True, tag="members.started"):
     running: int
 
 
+EXITED_AFTER_START: Final = "it exited soon after its start"
+"""The prefix of the ``reason`` of a ``start.failed`` event if the member's start had succeeded at first."""
+
+
 class StartFailed(Event, frozen=True, kw_only=True, tag="start.failed"):
     """An injection or its revert started a member, which ``exited`` or did not become ready. ``reason`` quotes the member's
     output. ``during`` lists other active faults that may be the cause.
@@ -326,7 +330,10 @@ REDEPLOYED: Final = "somebody deployed it anew"
 
 
 class MemberDied(Event, frozen=True, kw_only=True, tag="member.died"):
-    """A member without an active fault exited by itself, or was replaced from outside the run."""
+    """A member without an active fault exited by itself, or was replaced from outside the run.
+
+    The entry has the time at which the run noticed that. Members are polled every 0.5 to 2 s, depending on the environment.
+    """
 
     member: str
     detail: str
