@@ -6,11 +6,12 @@ import asyncio
 import ssl
 import stat
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
 from virtual_runs import parse_test_environment
 
 from meshkit_chaos import conformance as kit
@@ -112,6 +113,7 @@ def test_private_keys_are_readable_only_by_their_owner(spoken: Callable[..., kit
             assert {file.name: stat.S_IMODE(file.stat().st_mode) for file in folder.iterdir()} == {
                 "cert.pem": 0o600,
                 "key.pem": 0o600,
+                "cert.pfx": 0o600,
                 "authority.pem": 0o600,
             }
         outside = [file for file in (tmp_path / "environment").rglob("*") if file.is_file()]
@@ -119,6 +121,38 @@ def test_private_keys_are_readable_only_by_their_owner(spoken: Callable[..., kit
         assert not [file for file in outside if b"PRIVATE KEY" in file.read_bytes()]
 
     run_with_case(spoken(kind="kill"), look)
+
+
+@pytest.mark.parametrize(("kind", "key"), [*((kind, "ec") for kind in KINDS), ("certificate-rotated", "rsa")])
+def test_pkcs12_file_follows_the_pem_files(spoken: Callable[..., kit.Case], kind: str, key: str) -> None:
+    """``${certificate.pfx}`` has no password, and holds the current certificate and key before, during and after a fault."""
+    case = spoken(more=f", key: {key}", kind=kind)
+
+    def read_certificate(values: Mapping[str, str]) -> bytes:
+        file = Path(values["certificate.pfx"])
+        private, certificate, _ = pkcs12.load_key_and_certificates(file.read_bytes(), None)
+        assert private is not None
+        assert certificate is not None
+        assert stat.S_IMODE(file.stat().st_mode) == 0o600
+        assert certificate.public_bytes(Encoding.PEM) == Path(values["certificate.cert"]).read_bytes()
+        assert (
+            private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+            == Path(values["certificate.key"]).read_bytes()
+        )
+        return certificate.public_bytes(Encoding.PEM)
+
+    async def look(environment: Environment, aim: Aim) -> None:
+        assert isinstance(environment, ProcessEnvironment)
+        assert case.fault is not None
+        values = next(spec.values for spec in environment.state.members if spec.name == aim.targets[0])
+        original = read_certificate(values)
+        assert await inject(environment, case, aim) is None
+        assert read_certificate(values) != original
+        for call in case.fault.revert(aim):
+            await environment.pull(call)
+        assert read_certificate(values) == original
+
+    run_with_case(case, look)
 
 
 def test_member_that_does_not_reload_certificate_is_reported(spoken: Callable[..., kit.Case]) -> None:

@@ -70,6 +70,16 @@ class MemberSpec(Struct, frozen=True, kw_only=True):
         return not (self.client or self.dependency)
 
 
+def file_text(content: bytes) -> str:
+    """Return a file's content as an entry of ``MemberSpec.files``. ``file_bytes`` restores it exactly, even if it is binary."""
+    return content.decode(errors="surrogateescape")
+
+
+def file_bytes(text: str) -> bytes:
+    """Return the bytes to write for an entry of ``MemberSpec.files``."""
+    return text.encode(errors="surrogateescape")
+
+
 def ports_of(spec: MemberSpec) -> dict[str, int]:
     """Return a member's port numbers by port name."""
     found = ((name.partition("member.port."), text) for name, text in spec.values.items())

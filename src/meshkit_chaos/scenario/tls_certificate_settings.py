@@ -13,7 +13,8 @@ ReloadSignal = Literal["", "hup", "usr1", "usr2"]
 CERT: Final = "cert"
 KEY: Final = "key"
 AUTHORITY: Final = "authority"
-DEFAULT_FILES: Final = {CERT: "tls/cert.pem", KEY: "tls/key.pem", AUTHORITY: "tls/authority.pem"}
+PFX: Final = "pfx"
+DEFAULT_FILES: Final = {CERT: "tls/cert.pem", KEY: "tls/key.pem", AUTHORITY: "tls/authority.pem", PFX: "tls/cert.pfx"}
 """The default paths of a member's certificate files, relative to its directory."""
 
 

@@ -4,7 +4,7 @@ kind: process
 members: [a, b]
 ports: [client, peer]
 command: [meshd, "--cert=${certificate.crt}"]
-logs: [tls/key.pem]
+logs: [tls/key.pem, tls/cert.pfx]
 certificates:
   port: clinet
   lifetime: 5s

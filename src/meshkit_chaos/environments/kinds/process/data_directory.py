@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from meshkit_chaos.environments.kinds.process.loop_mounted_disk import has_disk, make_disk, sync_disk, unmount_disks
+from meshkit_chaos.environments.state_directory import file_bytes
 from meshkit_chaos.errors import CannotRun
 
 Owner = tuple[int, int]
@@ -104,7 +105,7 @@ def _write_files(folder: Path, files: Mapping[str, str]) -> None:
         path = folder / name
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         path.touch(mode=0o600)
-        path.write_text(text, encoding="utf-8")
+        path.write_bytes(file_bytes(text))
 
 
 def remove_data_folder(data: Path, marker: str) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.process.certificates_yaml_schema import CertificatesText
 from meshkit_chaos.scenario.health_check_lint import lint_template
 from meshkit_chaos.scenario.lint.valid_template_variables import template_names_of
-from meshkit_chaos.scenario.tls_certificate_settings import DEFAULT_FILES, KEY, CertificateSettings
+from meshkit_chaos.scenario.tls_certificate_settings import DEFAULT_FILES, KEY, PFX, CertificateSettings
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location
@@ -26,7 +26,7 @@ def build_certificate_settings(text: CertificatesText | None, ports: tuple[str, 
     if text is None:
         return None
     own = text.files
-    given = {} if own is None else {"cert": own.cert, "key": own.key_file, "authority": own.authority}
+    given = {} if own is None else {"cert": own.cert, "key": own.key_file, "authority": own.authority, "pfx": own.pfx}
     files = {**DEFAULT_FILES, **{purpose: path for purpose, path in given.items() if path}}
     port = text.port or (ports[0] if len(ports) == 1 else "")
     return build_value(CertificateSettings, text, port=port, files=files, reload=text.reload or "")
@@ -72,9 +72,10 @@ def lint_certificates(description: EnvironmentDescription, at: Location) -> None
 
 
 def _lint_key_in_logs(certificates: CertificateSettings, logs: tuple[str, ...], at: Location) -> None:
-    """Report a ``logs`` entry that is the private key, which would be stored with the results."""
+    """Report a ``logs`` entry that holds the private key, which would be stored with the results."""
+    private = [_path_segments(path) for purpose, path in certificates.files.items() if purpose in {KEY, PFX}]
     for number, log in enumerate(logs):
-        if _path_segments(log) == _path_segments(certificates.files[KEY]):
+        if _path_segments(log) in private:
             at.child(number).report(
                 "MC129", f"{log!r} is the members' private key, which would be stored with the results", hint="remove it"
             )

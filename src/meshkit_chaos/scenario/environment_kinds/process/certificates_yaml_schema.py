@@ -14,7 +14,7 @@ MAX_NAMES = 50
 
 
 class CertificateFilesText(StrictModel):
-    """The paths of a member's PEM files, relative to its directory. Only the member's user can read them."""
+    """The paths of a member's certificate files, relative to its directory. Only the member's user can read them."""
 
     cert: Line | None = optional_key(
         "The path of the member's certificate, available as `${certificate.cert}`.", default=DEFAULT_FILES["cert"]
@@ -25,6 +25,11 @@ class CertificateFilesText(StrictModel):
     authority: Line | None = optional_key(
         "The path of the certificate authority that the member should trust, available as `${certificate.authority}`.",
         default=DEFAULT_FILES["authority"],
+    )
+    pfx: Line | None = optional_key(
+        "The path of the member's certificate and private key in PKCS#12 format, without a password, available as "
+        "`${certificate.pfx}`.",
+        default=DEFAULT_FILES["pfx"],
     )
 
 

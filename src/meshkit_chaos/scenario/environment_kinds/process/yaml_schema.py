@@ -138,7 +138,7 @@ class ProcessText(EnvironmentText):
     )
     certificates: CertificatesText | None = optional_key(
         "Issue TLS certificates for the members in each run (only `kind: process`). `${certificate.cert}`, "
-        "`${certificate.key}` and `${certificate.authority}` are the paths of a member's files. The tool's own checks trust "
-        "these certificates. Required for certificate faults.",
+        "`${certificate.key}`, `${certificate.pfx}` and `${certificate.authority}` are the paths of a member's files. The "
+        "tool's own checks trust these certificates. Required for certificate faults.",
         examples=[{"port": "client"}],
     )

@@ -1,4 +1,4 @@
-"""Create a certificate authority for one run, and issue certificates from it in PEM format.
+"""Create a certificate authority for one run, and issue certificates from it in PEM and PKCS#12 format.
 
 The ``cryptography`` library is imported when the first certificate is created.
 """
@@ -16,7 +16,10 @@ from meshkit_chaos.scenario.tls_certificate_settings import KeyKind
 
 if TYPE_CHECKING:
     from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes
+    from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
+    from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
+
+    _PrivateKey = EllipticCurvePrivateKey | RSAPrivateKey
 
 _RSA_BITS: Final = 2048
 
@@ -80,13 +83,22 @@ def issue_certificate(
     return _sign_certificate(builder, signer=signer, key=private_key)
 
 
-def _new_key(kind: KeyKind) -> CertificateIssuerPrivateKeyTypes:
+def to_pkcs12(pair: CertificatePair) -> bytes:
+    """Return the certificate and its private key as a PKCS#12 file without a password."""
+    from cryptography import x509  # noqa: PLC0415  # start-up time
+    from cryptography.hazmat.primitives.serialization import NoEncryption, pkcs12  # noqa: PLC0415  # start-up time
+
+    certificate = x509.load_pem_x509_certificate(pair.cert.encode())
+    return pkcs12.serialize_key_and_certificates(None, _load_private_key(pair.key), certificate, None, NoEncryption())
+
+
+def _new_key(kind: KeyKind) -> _PrivateKey:
     from cryptography.hazmat.primitives.asymmetric import ec, rsa  # noqa: PLC0415  # start-up time
 
     return ec.generate_private_key(ec.SECP256R1()) if kind == "ec" else rsa.generate_private_key(65537, _RSA_BITS)
 
 
-def _load_private_key(key: str) -> CertificateIssuerPrivateKeyTypes:
+def _load_private_key(key: str) -> _PrivateKey:
     from cryptography.hazmat.primitives.serialization import load_pem_private_key  # noqa: PLC0415  # start-up time
 
     return load_pem_private_key(  # type: ignore[return-value]  # we generated this key
@@ -126,9 +138,7 @@ def _key_usage(*, is_ca: bool) -> x509.KeyUsage:
     )
 
 
-def _certificate_builder(
-    subject: x509.Name, issuer: x509.Name, key: CertificateIssuerPrivateKeyTypes, valid: Validity
-) -> x509.CertificateBuilder:
+def _certificate_builder(subject: x509.Name, issuer: x509.Name, key: _PrivateKey, valid: Validity) -> x509.CertificateBuilder:
     from cryptography import x509  # noqa: PLC0415  # start-up time
 
     begins, ends = valid.datetimes
@@ -144,9 +154,7 @@ def _certificate_builder(
     )
 
 
-def _sign_certificate(
-    builder: x509.CertificateBuilder, *, signer: CertificateIssuerPrivateKeyTypes, key: CertificateIssuerPrivateKeyTypes
-) -> CertificatePair:
+def _sign_certificate(builder: x509.CertificateBuilder, *, signer: _PrivateKey, key: _PrivateKey) -> CertificatePair:
     """Sign a certificate with the key ``signer``, and return it in PEM format with its own private ``key``."""
     from cryptography.hazmat.primitives import hashes, serialization  # noqa: PLC0415  # start-up time
 

@@ -18,13 +18,14 @@ from meshkit_chaos.environments.kinds.process.certificates.authority import (
     Validity,
     issue_certificate,
     new_authority,
+    to_pkcs12,
 )
-from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.environments.state_directory import MemberSpec, file_bytes, file_text
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.metrics_server_settings import TlsFiles
-from meshkit_chaos.scenario.tls_certificate_settings import AUTHORITY, CERT, KEY, CertificateSettings
+from meshkit_chaos.scenario.tls_certificate_settings import AUTHORITY, CERT, KEY, PFX, CertificateSettings
 
 _FOLDER: Final = ".certificates"
 _OBSERVER: Final = ".observer"
@@ -32,8 +33,8 @@ _ROOT: Final = ".authority"
 _NEXT: Final = ".next-authority"
 _BACKDATE_S: Final = 3600.0
 """How far in the past certificates become valid, because clocks differ and some faults shift them."""
-PemFiles = dict[str, str]
-"""PEM texts by role: ``cert``, ``key`` and ``authority``."""
+CertificateFiles = dict[str, str]
+"""File contents by role: ``cert``, ``key``, ``authority`` and ``pfx``. The last is binary: see ``file_text``."""
 
 
 class CertificateStore:
@@ -55,7 +56,7 @@ class CertificateStore:
             write_private_files(self._folder / _ROOT, {CERT: root.cert, KEY: root.key})
             for name, names in ((_OBSERVER, ("observer",)), *((spec.name, self.subject_names(spec)) for spec in specs)):
                 pair = issue_certificate(root, names=names, valid=valid, kind=kind)
-                write_private_files(self._folder / name, {CERT: pair.cert, KEY: pair.key, AUTHORITY: root.cert})
+                write_private_files(self._folder / name, member_files(pair, root.cert))
         except OSError as error:
             message = f"the members' certificates cannot be written to {self._folder}: {error.strerror}"
             raise CannotRun(
@@ -67,12 +68,12 @@ class CertificateStore:
         extra = (render(name, spec.values) for name in self._certificates.names)
         return (spec.name, spec.values["member.host"], "localhost", *extra)
 
-    def load_member_files(self, member: str) -> PemFiles:
+    def load_member_files(self, member: str) -> CertificateFiles:
         """Return the certificate, key and authority that a member was deployed with. Raises OSError."""
-        return read_pem_files(self._folder / member)
+        return read_certificate_files(self._folder / member)
 
     def member_files_by_path(self, member: str) -> dict[str, str]:
-        """Return a member's original PEM files, keyed by their paths in the member's directory."""
+        """Return a member's original certificate files, keyed by their paths in the member's directory."""
         return {self._certificates.files[role]: text for role, text in self.load_member_files(member).items()}
 
     def issue_replacement(
@@ -86,7 +87,7 @@ class CertificateStore:
         if expired_s is not None:
             shift = valid.ends - SystemClock().wall_ns() / 1e9 + expired_s
             valid = Validity(begins=valid.begins - shift, ends=valid.ends - shift)
-        root = read_pem_files(self._folder / _ROOT)
+        root = read_certificate_files(self._folder / _ROOT)
         return issue_certificate(
             authority or CertificatePair(root[CERT], root[KEY]), names=names, valid=valid, kind=self._certificates.key, key=key
         )
@@ -100,7 +101,7 @@ class CertificateStore:
         if not (directory / KEY).exists():
             root = new_authority(self._default_validity(), self._certificates.key)
             write_private_files(directory, {CERT: root.cert, KEY: root.key})
-        found = read_pem_files(directory)
+        found = read_certificate_files(directory)
         return CertificatePair(found[CERT], found[KEY])
 
     def observer_tls_files(self, *, insecure: bool = False) -> TlsFiles:
@@ -114,17 +115,22 @@ class CertificateStore:
         return Validity(begins=now - _BACKDATE_S, ends=now + self._certificates.lifetime.seconds)
 
 
-def write_private_files(folder: Path, files: PemFiles) -> None:
-    """Write PEM files into a directory, readable only by this user from the moment they are created."""
+def member_files(pair: CertificatePair, authority: str) -> CertificateFiles:
+    """Return the files of a member that has the certificate ``pair`` and trusts ``authority``."""
+    return {CERT: pair.cert, KEY: pair.key, AUTHORITY: authority, PFX: file_text(to_pkcs12(pair))}
+
+
+def write_private_files(folder: Path, files: CertificateFiles) -> None:
+    """Write files into a directory, readable only by this user from the moment they are created."""
     folder.mkdir(mode=0o700, exist_ok=True)
     for name, text in files.items():
         (folder / name).touch(mode=0o600)
-        (folder / name).write_text(text, encoding="ascii")
+        (folder / name).write_bytes(file_bytes(text))
 
 
-def read_pem_files(folder: Path) -> PemFiles:
+def read_certificate_files(folder: Path) -> CertificateFiles:
     """Read every file in a directory, by file name. Raises OSError."""
-    return {file.name: file.read_text(encoding="ascii") for file in folder.iterdir()}
+    return {file.name: file_text(file.read_bytes()) for file in folder.iterdir()}
 
 
 def issue_certificates(description: EnvironmentDescription, data: Path, specs: Iterable[MemberSpec]) -> None:

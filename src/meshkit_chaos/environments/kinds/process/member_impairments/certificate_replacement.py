@@ -18,7 +18,12 @@ from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments import process_lookup_by_marker
 from meshkit_chaos.environments.kinds.process.certificates import CertificateStore, ServedCertificate, fetch_served_certificate
 from meshkit_chaos.environments.kinds.process.certificates.authority import CertificatePair
-from meshkit_chaos.environments.kinds.process.certificates.store import PemFiles, read_pem_files, write_private_files
+from meshkit_chaos.environments.kinds.process.certificates.store import (
+    CertificateFiles,
+    member_files,
+    read_certificate_files,
+    write_private_files,
+)
 from meshkit_chaos.environments.kinds.process.certificates.tls_handshake_probe import certificate_digest
 from meshkit_chaos.environments.kinds.process.member_impairments.connection_shutdown import (
     disconnect,
@@ -31,7 +36,7 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, OtherCertificate
 from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.scenario.tls_certificate_settings import AUTHORITY, CERT, KEY, CertificateSettings
+from meshkit_chaos.scenario.tls_certificate_settings import AUTHORITY, CERT, KEY, PFX, CertificateSettings
 
 WRONG_NAME: Final = "somebody-else.invalid"
 _REPLACEMENT_DIR: Final = "other"
@@ -71,7 +76,7 @@ class CertificateHandler:
             files = (
                 _certificate_store(member).load_member_files(member.spec.name)
                 if wanted is None
-                else read_pem_files(member.notes / _REPLACEMENT_DIR)
+                else read_certificate_files(member.notes / _REPLACEMENT_DIR)
             )
             await _install_files(member, files, condition)
             if wanted is None:
@@ -98,7 +103,7 @@ class CertificateHandler:
             return _load_last_measurement(member)
         figures = {
             Figure.CERTIFICATE_SERVED: float(
-                current.digest == certificate_digest(read_pem_files(member.notes / _REPLACEMENT_DIR)[CERT])
+                current.digest == certificate_digest(read_certificate_files(member.notes / _REPLACEMENT_DIR)[CERT])
             ),
             Figure.CERTIFICATE_ERROR: float(current.verify_code),
         }
@@ -157,20 +162,21 @@ def _issue_replacement(member: MemberContext, condition: OtherCertificate) -> No
 
 def _save_replacement(member: MemberContext, pair: CertificatePair, authority: str, condition: OtherCertificate) -> None:
     """Save a member's replacement TLS certificate, and the parameters of its fault, in the state directory."""
-    write_private_files(member.notes / _REPLACEMENT_DIR, {CERT: pair.cert, KEY: pair.key, AUTHORITY: authority})
+    write_private_files(member.notes / _REPLACEMENT_DIR, member_files(pair, authority))
     (member.notes / _LAST_MEASUREMENT_FILE).unlink(missing_ok=True)
     write_durably(member.notes / _CONDITION_FILE, encode(condition))
 
 
-async def _install_files(member: MemberContext, files: PemFiles, condition: OtherCertificate) -> None:
+async def _install_files(member: MemberContext, files: CertificateFiles, condition: OtherCertificate) -> None:
     """Write certificate files into the member's directory and make it reload them, unless both were already done."""
     folder, paths = MemberFolder(Path(member.spec.folder)), _certificate_settings(member).files
     pending = member.notes / _PENDING_RELOAD_FILE
+    roles = [role for role in (AUTHORITY, KEY, PFX, CERT) if role in paths]  # an older release deployed no PKCS#12 file
     if not pending.exists():
-        if all(folder.text(paths[role]) == text for role, text in files.items()):
+        if all(folder.text(paths[role]) == files[role] for role in roles):
             return
         write_durably(pending, (member.processes[0].identity if member.processes else "").encode())
-    for role in (AUTHORITY, KEY, CERT):
+    for role in roles:
         folder.replace(paths[role], files[role])
     await _trigger_reload(member, condition, identity=pending.read_text(encoding="utf-8"))
     pending.unlink(missing_ok=True)

@@ -10,7 +10,7 @@ from meshkit_chaos.environments.kinds.process.loop_mounted_disk import discard_u
 from meshkit_chaos.environments.kinds.process.member_impairments.file_damage import damage_file, list_own_files
 from meshkit_chaos.environments.kinds.process.member_impairments.full_disk import FILLER_FILE
 from meshkit_chaos.environments.process_lookup_by_marker import log_name
-from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.environments.state_directory import MemberSpec, file_bytes
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Impose, Lift, Reading
 from meshkit_chaos.faults.measurement_names import Figure
@@ -82,5 +82,5 @@ def _is_deployed_file(spec: MemberSpec, path: str, size: int) -> bool:
     """Return whether the tool wrote this file, and the member has not changed it."""
     if path not in spec.files:
         return path == FILLER_FILE
-    content = spec.files[path].encode()
+    content = file_bytes(spec.files[path])
     return size == len(content) and Path(spec.folder, path).read_bytes() == content

@@ -13,6 +13,7 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 from meshkit_chaos.environments.kinds.process.loop_mounted_disk import sync_own_change
+from meshkit_chaos.environments.state_directory import file_bytes, file_text
 
 _DIRECTORY_FLAGS: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _MAX_FILE_BYTES: Final = 1024 * 1024
@@ -29,7 +30,7 @@ class MemberFolder:
         with contextlib.suppress(FileNotFoundError), self.open_parent(path) as (folder, name):
             descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
             with os.fdopen(descriptor, "rb") as file:
-                return file.read(_MAX_FILE_BYTES).decode(errors="replace")
+                return file_text(file.read(_MAX_FILE_BYTES))
         return ""
 
     def replace(self, path: str, text: str) -> None:
@@ -51,7 +52,7 @@ class MemberFolder:
             with os.fdopen(descriptor, "wb") as file:
                 if os.fstat(descriptor).st_nlink != 1:
                     raise OSError(errno.EPERM, f"{path} is a link to another file")
-                file.write(text.encode())
+                file.write(file_bytes(text))
                 file.truncate()
                 sync_own_change(self._folder, descriptor)
 
@@ -63,7 +64,7 @@ class MemberFolder:
                 os.unlink(new, dir_fd=folder)
             descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600, dir_fd=folder)
             with os.fdopen(descriptor, "wb") as file:
-                file.write(text.encode())
+                file.write(file_bytes(text))
                 if owner.st_uid != os.getuid():
                     os.fchown(descriptor, owner.st_uid, owner.st_gid)
                 file.flush()
