@@ -90,6 +90,9 @@ class HistoryFacts(Struct, frozen=True, kw_only=True):
 class Finding(Struct, frozen=True, kw_only=True):
     """The result of one check or objective. ``sentence`` is a message for people, and may be reworded. ``evidence`` lists the
     ``seq`` numbers of journal entries. ``invariant`` marks an ``always`` objective.
+
+    Two fields say why a finding is inconclusive. ``excused``: it missed its limit, but trouble in the test setup can have cost
+    this many ns, which is enough to explain the miss. ``lacks_evidence``: data is missing, and another run may supply it.
     """
 
     about: FindingAbout
@@ -104,6 +107,8 @@ class Finding(Struct, frozen=True, kw_only=True):
     share: Share | None = None
     history: HistoryFacts | UnsetType = UNSET
     invariant: bool | UnsetType = UNSET
+    excused: int | UnsetType = UNSET
+    lacks_evidence: bool | UnsetType = UNSET
 
 
 class Verdict(Struct, frozen=True, kw_only=True):
@@ -115,7 +120,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
     injection offset of the first fault, within a window of ``spread``, both in nanoseconds; None if every run injects right
     after the baseline. ``aimed``: the user chose that offset. ``control``: this is a control run without faults, which does not
     count towards the scenario's verdict. ``upgraded_from``: each member's digest in the old version of an upgrade;
-    ``binaries`` then has the new version.
+    ``binaries`` then has the new version. ``busy``: the machine was short of a resource, or the runner was stalled.
     """
 
     schema: int = 1
@@ -145,6 +150,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
     aimed: bool = False
     control: bool = False
     upgraded_from: dict[str, str] | UnsetType = UNSET
+    busy: bool | UnsetType = UNSET
 
 
 class Blame(Struct, frozen=True, kw_only=True):
