@@ -21,7 +21,7 @@ import meshkit_chaos.history
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.changed_invocation_tracking import changed_since
-from meshkit_chaos.history.data_model import RunContext
+from meshkit_chaos.history.data_model import PastScenario, RunContext
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
 from meshkit_chaos.history.index_tables import metadata, rates
 from meshkit_chaos.history.optional_table_creation import OPTIONAL_TABLES, UNRELEASED_SCHEMAS
@@ -67,6 +67,10 @@ def add_two_failures_and_prune_one(history: History, folder: Path) -> None:
     prune_invocations(history, every[:1])
 
 
+def without_details(result: PastScenario) -> PastScenario:
+    return structs.replace(result, context=RunContext(), runs=tuple(structs.replace(run, details=None) for run in result.runs))
+
+
 def test_missing_optional_tables_are_added_on_open(tmp_path: Path) -> None:
     """An older index gets the optional tables and keeps its data. The new tables stay empty until a rebuild."""
     with open_test_history(tmp_path / "h") as history:
@@ -76,7 +80,7 @@ def test_missing_optional_tables_are_added_on_open(tmp_path: Path) -> None:
         for table in OPTIONAL_TABLES:
             connection.execute(f"DROP TABLE {table.name}")
     with open_test_history(tmp_path / "h") as history:
-        assert all_results(history) == (structs.replace(before, was="", context=RunContext()),)
+        assert all_results(history) == (structs.replace(without_details(before), was=""),)
         assert history.pruned_failures() == ()
         assert verify_history(history).problems == ()
         assert schema_differences(history.database) == []
@@ -118,7 +122,7 @@ def test_index_with_an_unreleased_schema_is_converted(tmp_path: Path, version: s
         with open_test_history(tmp_path / "h") as history:
             assert history.pruned_failures() == (pruned if version == "0006" else ())
             history.add(write_results_dir(make_variant(evidence_of(), number), tmp_path / f"out-{number}"))
-            assert all_results(history)[-1] == structs.replace(before[0], context=RunContext())
+            assert all_results(history)[-1] == without_details(before[0])
     with closing(sqlite3.connect(tmp_path / "h" / "index.sqlite")) as connection:
         assert connection.execute("SELECT version_num FROM alembic_version").fetchall() == [("0004",)]
 

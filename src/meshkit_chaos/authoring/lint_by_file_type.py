@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -195,14 +196,15 @@ def _lint_module_table(file: Path, data: bytes) -> tuple[Problem, ...]:
 
 def _lint_gate_file(file: Path, data: bytes) -> tuple[Problem, ...]:
     """Return the problems of a gate policy or an overrides file, which are distinguished by their keys or names."""
+    from meshkit_chaos.authoring.lint_policy_objectives import lint_policy_objectives  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.policy_loader import load_overrides, load_policy  # noqa: PLC0415  # start-up time
 
     keys = _read_top_level_keys(file, data)
     if "overrides" in keys or (file.name == OVERRIDES and "requirements" not in keys):
         return load_overrides(data, path=str(file), now=SystemClock().wall_ns()).problems
-    return load_policy(
-        data, path=str(file), labels=load_sibling_labels(file), project=project_or_defaults(file.parent)
-    ).problems
+    project = project_or_defaults(file.parent)
+    lint = partial(lint_policy_objectives, project)
+    return load_policy(data, path=str(file), labels=load_sibling_labels(file), project=project, lint=lint).problems
 
 
 def _lint_scenarios(

@@ -13,6 +13,7 @@ from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.deployed_settings_check import check_run_settings
 from meshkit_chaos.gate.evidence_collection import gather_evidence, tested_branches
 from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures, without_withdrawn_digest_matches
+from meshkit_chaos.gate.known_failures import HistoryWithoutKnownFailures
 from meshkit_chaos.gate.last_release_check import without_outdated_upgrades
 from meshkit_chaos.gate.moved_scenario_files import with_moved_files
 from meshkit_chaos.gate.nightly_failure_limit_check import with_squashed_failures
@@ -47,6 +48,7 @@ def evaluate_gate(
     available, without their records.
     """
     reader = HistorySeenFrom(reader, sources.directory) if sources is not None else reader
+    reader = HistoryWithoutKnownFailures(reader, policy) if policy.known_failures else reader
     evidence = gather_evidence(reader, policy, subject, now=now)
     subject = subject.with_resolved_branch(tested_branches(evidence, policy, subject))
     if sources is not None:
@@ -68,7 +70,7 @@ def evaluate_gate(
         sources = with_merged_ids(sources, evidence.merged_ids)
         evidence = with_moved_files(evidence, sources)
         evidence = with_listed_environments(evidence, policy.environments, sources)
-        evidence = reevaluate_weaker_runs(evidence, subject, sources, branch=branch)
+        evidence = reevaluate_weaker_runs(evidence, policy, subject, sources, branch=branch)
         evidence = add_relaxations(evidence, reader, policy, subject, sources)
         evidence = add_identical_build_failures(evidence, reader, policy, subject, sources, overrides_file=overrides.source)
         evidence = without_failures_of_other_versions(evidence, policy, sources)

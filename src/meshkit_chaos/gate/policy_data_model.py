@@ -129,6 +129,14 @@ class Requirement(Struct, frozen=True, kw_only=True):
         return fnmatchcase(name + (pinned[0] if pinned else "-00000000"), self.environment_class or "*")
 
 
+class KnownFailure(Struct, frozen=True, kw_only=True):
+    """One objective of one scenario that blocks no release, whatever its verdict."""
+
+    scenario: str
+    objective: str
+    reason: str
+
+
 class ListedEnvironment(Struct, frozen=True, kw_only=True):
     """An environment or cluster of the project file. ``path`` is empty if a cluster uses a running environment.
 
@@ -185,6 +193,7 @@ class Policy(Struct, frozen=True, kw_only=True):
     digest: str
     match: Match = "digest"
     requirements: tuple[Requirement, ...]
+    known_failures: tuple[KnownFailure, ...] = ()
     regression: Regression | None = None
     nightly: Nightly | None = None
     environment_class: str = ""
@@ -195,6 +204,10 @@ class Policy(Struct, frozen=True, kw_only=True):
     own_branch: str = ""
     folder: str = "."
     environments: ProjectEnvironments = ProjectEnvironments()
+
+    def known_failures_of(self, scenario: str) -> dict[str, str]:
+        """Return the reason for each objective of a scenario that is known to fail."""
+        return {one.objective: one.reason for one in self.known_failures if one.scenario == scenario}
 
     def with_environments(self, environments: ProjectEnvironments) -> Policy:
         """Return the policy with a project's environments. Requirements that list no clusters get the project's."""

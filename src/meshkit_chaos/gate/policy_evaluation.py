@@ -113,6 +113,8 @@ def decide(
             *_other_commit_notes(policy, evidence, subject),
             *_rebuild_notes(policy, evidence, subject),
             *_skipped_check_notes(policy, evidence),
+            *_known_failure_notes(policy, evidence),
+            *_ignored_failure_notes(evidence, subject, now=now),
             *_unselected_failure_notes(policy, evidence, subject),
             *_false_alarm_notes(policy, items),
         ),
@@ -270,7 +272,9 @@ def _evaluate_requirement(
     listed, project_files = policy.environments.accepted_by(requirement), policy.environments.scenario_files
     for scenario in selection.scenarios:
         required = build_required_scenario(requirement, scenario, evidence, now=now, subject=tracker.subject)
-        required = replace(required, by_digest=policy.match == "digest")
+        required = replace(
+            required, by_digest=policy.match == "digest", has_known_failures=bool(policy.known_failures_of(scenario))
+        )
         if listed and any(one.file in project_files for one in required.variants):
             required = replace(required, listed=listed, project_files=project_files)
         elif required.variants and requirement.has_project_clusters:
@@ -575,6 +579,39 @@ def _skipped_check_notes(policy: Policy, evidence: Evidence) -> Iterable[str]:
             f"the objectives of {names} were not checked, because the evidence bundle cannot be read; pass its location "
             "with --artifacts"
         )
+
+
+def _known_failure_notes(policy: Policy, evidence: Evidence) -> Iterable[str]:
+    """Yield a remark on each of the policy's known failures that the build had, or that has no effect."""
+    for known in policy.known_failures:
+        name, results = f"{known.scenario}, {known.objective}", evidence.tested.get(known.scenario, ())
+        runs = [run for result in results if result.objectives.get(known.objective, "pass") != "pass" for run in result.runs]
+        if any(run.details is None for run in runs):
+            yield f"the known failure {name} still counts, because an earlier version indexed it; run `history rebuild`"
+        elif any(run.details and known.objective in run.details.missed for result in results for run in result.runs):
+            yield f"ignored the known failure {name}: {known.reason}"
+        elif results and all(one.objectives and known.objective not in one.objectives for one in results):
+            yield f"the known failure {name} has no effect, because the scenario has no such objective"
+
+
+def _ignored_failure_notes(evidence: Evidence, subject: Subject, *, now: int) -> Iterable[str]:
+    """Yield a remark on each selected scenario with failed objectives that no blocking requirement checks."""
+    blocks: dict[str, dict[str, bool]] = {}
+    failing = {
+        *evidence.against,
+        *(name for name, ones in evidence.tested.items() if any(one.verdict == "fail" for one in ones)),
+    }
+    for selection in evidence.selections:
+        for scenario in filter(failing.__contains__, selection.scenarios):
+            case = build_required_scenario(selection.requirement, scenario, evidence, now=now, subject=subject)
+            found = blocks.setdefault(scenario, {})
+            for result in case.every:
+                checked = case.counted_objectives(result) if case.requirement.mode == "blocking" else ()
+                for name in (name for name, verdict in result.objectives.items() if verdict == "fail"):
+                    found[name] = found.get(name, False) or name in checked
+    for scenario, found in blocks.items():
+        if ignored := [name for name in found if not found[name]]:
+            yield f"ignored a failure of {scenario}, because no blocking requirement checks {', '.join(ignored)}"
 
 
 def _unselected_failure_notes(policy: Policy, evidence: Evidence, subject: Subject) -> Iterable[str]:

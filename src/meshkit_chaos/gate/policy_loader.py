@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from msgspec import UNSET, structs
@@ -34,6 +34,7 @@ from meshkit_chaos.gate.policy_data_model import (
     Alternative,
     Baseline,
     FailureLimit,
+    KnownFailure,
     Nightly,
     Policy,
     Regression,
@@ -66,11 +67,17 @@ _RECORDED_CLASS: Final = re.compile(r"-[0-9a-f]{8}$")
 
 
 def load_policy(
-    data: bytes, *, path: str, labels: ScenarioLabels | None = None, project: ProjectSettings | None = None
+    data: bytes,
+    *,
+    path: str,
+    labels: ScenarioLabels | None = None,
+    project: ProjectSettings | None = None,
+    lint: Callable[[Policy, Location], None] | None = None,
 ) -> LoadResult[Policy]:
     """Parse and lint a gate policy.
 
-    ``labels``: the tags and modules of the scenarios, if they are known. ``project``: the source of defaults.
+    ``labels``: the tags and modules of the scenarios, if they are known. ``project``: the source of defaults. ``lint``:
+    further checks, which may read other files.
     """
     composed = parse_yaml(data, path=path)
     if composed.root is None:
@@ -84,6 +91,8 @@ def load_policy(
             value = _with_project_defaults(value, project)
         _lint_policy(text, value, at=Location(findings, ()))
         _lint_labels(value, labels or ScenarioLabels(), at=Location(findings, ()))
+        if lint is not None:
+            lint(value, Location(findings, ()))
     return make_load_result(value, merge_with_yaml_problems(composed, (*problems, *findings.problems)))
 
 
@@ -104,6 +113,9 @@ def _build_policy(text: GateText, *, path: str, digest: str) -> Policy:
         path=path,
         digest=digest,
         requirements=tuple(_build_requirement(one, text) for one in text.requirements),
+        known_failures=tuple(
+            KnownFailure(scenario=one.scenario, objective=one.objective, reason=one.reason) for one in text.known_failures or ()
+        ),
         regression=_build_regression(text.regression) if text.regression else None,
         nightly=_build_nightly(text.nightly) if text.nightly else None,
         simulated=text.simulated == "accepted",

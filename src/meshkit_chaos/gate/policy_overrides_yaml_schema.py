@@ -230,6 +230,14 @@ class RequirementText(StrictModel):
     )
 
 
+class KnownFailureText(StrictModel):
+    """One objective of one scenario that is known to fail. It blocks no release, but the rest of the scenario still does."""
+
+    scenario: Identifier = required_key("The id of the scenario. Globs are not allowed.", examples=["clock-behind"])
+    objective: Line = required_key("The id of the objective. Globs are not allowed.", examples=["consistent-lease"])
+    reason: Line = required_key("Why the failure is accepted. Decisions quote it.", examples=["two leaders for 7 s"])
+
+
 class GateText(StrictModel):
     """The gate policy: the evidence that a build needs before it may be released."""
 
@@ -273,6 +281,9 @@ class GateText(StrictModel):
     )
     requirements: Annotated[list[RequirementText], Field(min_length=1)] = required_key(
         "The requirements that a build must meet to be released."
+    )
+    known_failures: list[KnownFailureText] | None = optional_key(
+        "Objectives that do not block a release, whatever their verdict. A decision names the failures that it ignored."
     )
     regression: RegressionText | None = optional_key("How a build is compared with earlier releases.")
     nightly: NightlyText | None = optional_key(

@@ -94,6 +94,7 @@ class RequiredScenario:
     """Why a pass that was recorded for the build tested another commit's settings."""
     by_digest: bool = False
     """Whether the policy has ``match: digest``."""
+    has_known_failures: bool = False
     sharing: tuple[PastScenario, ...] = ()
     """See ``Evidence``."""
     listed: tuple[ListedEnvironment, ...] = ()
@@ -180,7 +181,7 @@ class RequiredScenario:
     def required_runs(self) -> int:
         """The number of runs that must pass or be accepted. They make up for the repeats that a failure cut short."""
         cut_short = any(was_cut_short(one, name) for one in self.own for name in self.counted_objectives(one))
-        return max(self.requirement.runs, self.planned_runs if cut_short else 1)
+        return max(self.requirement.runs, self.planned_runs if cut_short or self.has_known_failures else 1)
 
     def can_accept(self, run: PastRun) -> bool:
         """Return whether an override can accept a run's failure.

@@ -13,6 +13,8 @@ from msgspec import structs
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evidence_collection import Evidence
 from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure, invalidated_failures
+from meshkit_chaos.gate.known_failures import without_known_failures
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources, find_required_version
 from meshkit_chaos.gate.scenario_strictness import fault_steps, find_relaxations, has_gentler_steps
 from meshkit_chaos.gate.tolerated_failures import as_failure
@@ -22,7 +24,9 @@ from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
 
 
-def reevaluate_weaker_runs(evidence: Evidence, subject: Subject, sources: ScenarioSources, *, branch: str) -> Evidence:
+def reevaluate_weaker_runs(
+    evidence: Evidence, policy: Policy, subject: Subject, sources: ScenarioSources, *, branch: str
+) -> Evidence:
     """Turn the build's results into failures where their records miss an objective that ``branch`` requires."""
     by_settings: dict[tuple[str, str, str], Scenario | None] = {}
 
@@ -35,7 +39,8 @@ def reevaluate_weaker_runs(evidence: Evidence, subject: Subject, sources: Scenar
         if (stricter := by_settings[key]) is None:
             return result
         verdicts = sources.reevaluated(result.invocation, stricter)
-        return _with_runs(result, tuple(_add_failures(run, verdicts.get(run.run)) for run in result.runs), stricter)
+        runs = tuple(_add_failures(run, verdicts.get(run.run)) for run in result.runs)
+        return without_known_failures(_with_runs(result, runs, stricter), policy)
 
     against = dict(evidence.against)
     for name, results in evidence.set_aside.items():

@@ -42,6 +42,18 @@ class PastObjective(Struct, frozen=True, kw_only=True, gc=False):
     resolution: int | None = None
 
 
+class RunDetails(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False):
+    """The parts of a run's evaluation that the verdicts of its objectives do not show.
+
+    ``checks``: the worst verdict of the findings that are not about an objective, with its sentence in ``cause`` unless it is
+    a pass. ``missed``: the objectives that failed by their own measurement.
+    """
+
+    checks: VerdictName = "pass"
+    cause: str = ""
+    missed: tuple[str, ...] = ()
+
+
 class PastRun(Struct, frozen=True, kw_only=True):
     """One stored execution of one scenario.
 
@@ -70,6 +82,8 @@ class PastRun(Struct, frozen=True, kw_only=True):
     invalidated: str = ""
     moment: int | None = None
     spread: int | None = None
+    details: RunDetails | None = None
+    """None if an earlier version indexed the run."""
 
     @property
     def simulated(self) -> bool:

@@ -71,7 +71,15 @@ def _comparable_facts(result: PastScenario) -> PastScenario:
 
     What remains can be compared with a new evaluation of the evidence.
     """
-    runs = tuple(structs.replace(run, invalidated="", objectives=_without_sentences(run.objectives)) for run in result.runs)
+    runs = tuple(
+        structs.replace(
+            run,
+            invalidated="",
+            objectives=_without_sentences(run.objectives),
+            details=run.details and structs.replace(run.details, cause=""),
+        )
+        for run in result.runs
+    )
     return structs.replace(result, sentence="", runs=runs)
 
 
@@ -86,6 +94,8 @@ def _without_unindexed_fields(evaluated: PastScenario, indexed: PastScenario | N
         return evaluated
     with_offset = {run.run for run in indexed.runs if run.moment is not None}
     runs = (run if run.run in with_offset else structs.replace(run, moment=None, spread=None) for run in evaluated.runs)
+    with_details = {run.run for run in indexed.runs if run.details is not None}
+    runs = (run if run.run in with_details else structs.replace(run, details=None) for run in runs)
     missing = {name: value for name, value in structs.asdict(indexed.context).items() if not value}
     if indexed.context != RunContext():  # every version that stored a context stored these
         missing = {
@@ -106,7 +116,16 @@ def _recorded_result_fields(result: PastScenario) -> PastScenario:
     Those facts are copied from the evidence, and so cannot change with the version of this program.
     """
     runs = tuple(
-        structs.replace(run, verdict="pass", outcome="completed", environment="clean", plan_digest="", faults=(), objectives=())
+        structs.replace(
+            run,
+            verdict="pass",
+            outcome="completed",
+            environment="clean",
+            plan_digest="",
+            faults=(),
+            objectives=(),
+            details=None,
+        )
         for run in result.runs
     )
     context = structs.replace(result.context, settings="")

@@ -144,7 +144,7 @@ def put_invocation(
 def _optional_table_rows(
     connection: Connection, invocation: str, scenarios: Sequence[PastScenario]
 ) -> batch_writes.RowsByTable:
-    """Return an invocation's rows for the index's optional tables: former scenario ids, injection offsets and options.
+    """Return an invocation's rows for the index's optional tables.
 
     Tables that this database user cannot write are left out.
     """
@@ -153,6 +153,12 @@ def _optional_table_rows(
         t.former_names: [{"invocation": invocation, "scenario": one.scenario, "was": one.was} for one in scenarios if one.was],
         t.strikes: [
             {"run": run.run, "invocation": invocation, "moment": run.moment, "spread": run.spread} for run in with_offset
+        ],
+        t.run_details: [
+            {"run": run.run, "invocation": invocation, "details": encode(run.details).decode()}
+            for one in scenarios
+            for run in one.runs
+            if run.details is not None
         ],
         t.contexts: [
             {"invocation": invocation, "scenario": one.scenario, "context": encode(one.context).decode()} for one in scenarios
@@ -191,7 +197,7 @@ def delete_orphaned_rows(connection: Connection) -> None:
             connection.execute(sa.delete(table).where(gone))
 
 
-_DEPENDENT_TABLES: Final = (t.former_names, t.strikes, t.contexts)
+_DEPENDENT_TABLES: Final = (t.former_names, t.strikes, t.contexts, t.run_details)
 
 
 def prune(connection: Connection, invocation: str, *, at: int, failures: Sequence[PastScenario] = ()) -> None:

@@ -165,6 +165,15 @@ strikes: Final = Table(
 )
 """The injection offset and window of each run that did not inject right after its baseline."""
 
+run_details: Final = Table(
+    "run_details",
+    metadata,
+    Column("run", Text, primary_key=True),
+    Column("invocation", Text, nullable=False, index=True),
+    Column("details", Text, nullable=False),
+)
+"""The ``RunDetails`` of each run, as JSON."""
+
 pruned_failures: Final = Table(
     "pruned_failures",
     metadata,

@@ -36,6 +36,7 @@ _CONTEXT_COLUMN: Final = (
 _INJECTION_COLUMNS: Final = ", ".join(
     f"(SELECT {name} FROM strikes WHERE run = runs.run) AS {name}" for name in ("moment", "spread")
 )
+_DETAILS_COLUMN: Final = "coalesce((SELECT details FROM run_details WHERE run = runs.run), 'null') AS details"
 _ALL_SCENARIOS: Final = """
     WITH RECURSIVE steps (name) AS (
         SELECT min(scenario) FROM results
@@ -71,7 +72,7 @@ def load_full_results(connection: AnyConnection, rows: Sequence[Row]) -> list[Pa
     """Convert result rows into results, loading their runs and objectives."""
     runs: list[Row] = []
     for ids in batches([row["result"] for row in rows]):
-        columns = f"*, {_INJECTION_COLUMNS}" if schema_compatibility_checks.is_readable(connection, "strikes") else "*"
+        columns = ", ".join(("*", *_readable(connection, strikes=_INJECTION_COLUMNS, run_details=_DETAILS_COLUMN)))
         runs += portable_sql_execution.fetch_rows(
             connection, f"SELECT {columns} FROM runs WHERE result IN :ids ORDER BY result, number, run", ids=ids
         )
@@ -132,13 +133,13 @@ def _select_results(connection: AnyConnection, where: str, /, **values: Any) -> 
 
     Each row also has the invocation's build labels and, if available, the former scenario id and the run options.
     """
-    optional = (
-        column
-        for table, column in (("former_names", _FORMER_ID_COLUMN), ("contexts", _CONTEXT_COLUMN))
-        if schema_compatibility_checks.is_readable(connection, table)
-    )
-    extra = ", ".join((_SUBJECT_COLUMN, *optional))
+    extra = ", ".join((_SUBJECT_COLUMN, *_readable(connection, former_names=_FORMER_ID_COLUMN, contexts=_CONTEXT_COLUMN)))
     return portable_sql_execution.fetch_rows(connection, f"SELECT *, {extra} FROM results WHERE {where}", **values)
+
+
+def _readable(connection: AnyConnection, **columns: str) -> list[str]:
+    """Return the SQL of the columns, which are given by optional table, that this connection can read."""
+    return [sql for table, sql in columns.items() if schema_compatibility_checks.is_readable(connection, table)]
 
 
 def _build_conditions(query: ResultQuery, invocations: list[str] | None) -> tuple[str, dict[str, Any]]:

@@ -14,13 +14,13 @@ from msgspec import structs
 
 from meshkit_chaos.campaign.invocation_event_log import InvocationStarted
 from meshkit_chaos.campaign.result_loader import Results
-from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext, RunDetails
 from meshkit_chaos.history.rerun_command_line import with_environment_file
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.judge.invocation_verdict import worst_environment_state
 from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Repetition, Verdict, VerdictName
+from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Repetition, Verdict, VerdictName, worst_verdict
 from meshkit_chaos.plan import Plan, compile_steps
 from meshkit_chaos.plan.planner import with_deadlines
 from meshkit_chaos.run_journal import events as ev
@@ -161,6 +161,18 @@ def _to_past_run(verdict: Verdict, record: Record) -> PastRun:
         objectives=past_objectives(verdict),
         moment=verdict.moment,
         spread=None if verdict.aimed else verdict.spread,
+        details=_run_details(verdict),
+    )
+
+
+def _run_details(verdict: Verdict) -> RunDetails:
+    counted = [one for one in verdict.findings if not one.informational]
+    troubles = [one for one in counted if one.about != "objective" and one.verdict != "pass"]
+    checks = worst_verdict(one.verdict for one in troubles) if troubles else "pass"
+    return RunDetails(
+        checks=checks,
+        cause=next((one.sentence for one in troubles if one.verdict == checks), ""),
+        missed=tuple(one.id for one in counted if one.about == "objective" and one.verdict == "fail"),
     )
 
 

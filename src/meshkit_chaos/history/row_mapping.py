@@ -9,7 +9,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import structs
 
-from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext, RunDetails
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 
@@ -25,6 +25,7 @@ _JSON_COLUMNS: Final = {
     "executables": tuple[BinaryFacts, ...],
     "faults": tuple[str, ...],
     "context": RunContext,
+    "details": RunDetails | None,
 }
 _DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
     **{name: msgspec.json.Decoder(kind).decode for name, kind in _JSON_COLUMNS.items()},
@@ -53,7 +54,7 @@ def result_row(past: PastScenario, *, position: int) -> dict[str, Any]:
 def run_row(past: PastRun, *, result: int) -> dict[str, Any]:
     """Convert a run into a row of the ``runs`` table. ``result`` is the id of its result's row."""
     row = _encode_fields(past)
-    del row["objectives"], row["moment"], row["spread"]
+    del row["objectives"], row["moment"], row["spread"], row["details"]
     return {**row, "result": result}
 
 

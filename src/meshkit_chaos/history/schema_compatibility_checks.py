@@ -16,7 +16,7 @@ SCHEMA_VERSION: Final = "0004"
 All released versions share it, so that older and newer ones can write the same index. New data goes into
 ``optional_table_creation``.
 """
-OPTIONAL_TABLE_NAMES: Final = ("former_names", "strikes", "pruned_failures", "contexts", "projects")
+OPTIONAL_TABLE_NAMES: Final = ("former_names", "strikes", "pruned_failures", "contexts", "projects", "run_details")
 _CACHE_KEY: Final = "meshkit_chaos_additions"
 
 

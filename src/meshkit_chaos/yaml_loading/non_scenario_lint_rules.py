@@ -79,6 +79,19 @@ OTHER_FILE_RULES: Final = (
         bad='- {id: all, scenarios: ["*"]}', good='- {id: all, scenarios: ["*"], runs: 5, regression: on}',
     ),
     Rule(
+        id="MC309", name="no-such-known-failure", severity="warning",
+        reason="An entry of `known_failures` names one objective of one scenario by their ids. Otherwise it has no effect.",
+        bad='- {scenario: clock-behind, objective: "consistent-*", reason: two leaders}',
+        good="- {scenario: clock-behind, objective: consistent-lease, reason: two leaders}",
+    ),
+    Rule(
+        id="MC310", name="invariant-cannot-block", severity="warning",
+        reason="Shadow mode and `objectives` also hide a scenario's consistency checks and `always` objectives, so a build "
+        "that loses data or has two leaders could be released. `known_failures` exempts only the objectives that it names.",
+        bad="- {id: slow, scenarios: [leader-crashed], mode: shadow}",
+        good="known_failures:\n  - {scenario: leader-crashed, objective: converge-one-leader, reason: takes 8 s}",
+    ),
+    Rule(
         id="MC311", name="override-too-broad",
         reason="An override applies to one objective of one scenario, for one commit or digest, and for a limited time.",
         bad='scenario: "leader-*"', good="scenario: leader-killed\nobjective: converge-one-leader\naccept: {within: 9s}",

@@ -18,6 +18,8 @@ requirements:
     runs: 1
     mode: shadow
     environment_class: kind-*
+known_failures:
+  - {scenario: leader-paused, objective: always-one-at-most, reason: two leaders for 7 s}
 regression:
   false_alarms: 1%
   effect: 25%

@@ -1,0 +1,82 @@
+"""The policy's ``known_failures``: a view of the history in which those objectives cannot fail.
+
+Every check of the gate reads results through this view, so none of them needs to know about the key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
+from msgspec import structs
+
+from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.required_scenario_pass_rules import was_cut_short
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastObjective, PastRun, PastScenario, ResultQuery
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_verdict
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryWithoutKnownFailures:
+    """A reader that applies ``without_known_failures`` to every result."""
+
+    reader: HistoryReader
+    policy: Policy
+
+    def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        if query.verdicts == ("fail",):  # known failures would displace the real ones
+            query = structs.replace(query, newest=None)
+        return self._apply(self.reader.results(query), query.verdicts)
+
+    def known(self) -> tuple[PastScenario, ...]:
+        return self.reader.known()
+
+    def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
+        return self.reader.invocations(since=since, before=before)
+
+    def pruned_failures(self) -> tuple[PastScenario, ...]:
+        return self._apply(self.reader.pruned_failures(), ("fail",))
+
+    def _apply(self, results: Iterable[PastScenario], verdicts: tuple[VerdictName, ...]) -> tuple[PastScenario, ...]:
+        changed = (without_known_failures(one, self.policy) for one in results)
+        return tuple(one for one in changed if not verdicts or one.verdict in verdicts)
+
+
+def without_known_failures(result: PastScenario, policy: Policy) -> PastScenario:
+    """Return the result that the scenario would have had if it had met the objectives that are known to fail.
+
+    An objective also carries the verdict of the run's other checks, such as that no member died, and it keeps that part. If
+    the index does not have those checks, the result stays as it is.
+    """
+    known = policy.known_failures_of(result.scenario).keys() & result.objectives.keys()
+    if not known or not result.runs or any(run.details is None for run in result.runs):
+        return result
+    runs = tuple(_meet_objectives(run, known) for run in result.runs)
+    objectives: dict[str, VerdictName] = {}
+    for name, verdict in result.objectives.items():
+        if name in known and verdict != "pass":
+            seen = [one.verdict for run in runs for one in run.objectives if one.name == name]
+            objectives[name] = "fail" if "fail" in seen else "pass" if "pass" in seen else worst_verdict(seen)
+        else:
+            objectives[name] = "pass" if was_cut_short(result, name) else verdict
+    verdict = "fail" if "fail" in objectives.values() else worst_verdict(objectives.values())
+    sentence = result.sentence
+    if verdict != result.verdict:
+        undecided = ", ".join(name for name in objectives if objectives[name] != "pass")
+        sentence = f"{undecided}: the result is {verdict}" if undecided else "it passed, apart from known failures"
+    flaky = verdict == "pass" and any(run.verdict == "fail" for run in runs)
+    return structs.replace(result, verdict=verdict, sentence=sentence, flaky=flaky, objectives=objectives, runs=runs)
+
+
+def _meet_objectives(run: PastRun, names: Collection[str]) -> PastRun:
+    """Give these objectives the verdict of the run's other checks, and no time that a limit or a baseline could reject."""
+    details = run.details
+    assert details is not None
+
+    def meet(objective: PastObjective) -> PastObjective:
+        sentence = details.cause or objective.sentence
+        return PastObjective(name=objective.name, verdict=details.checks, sentence=sentence, indicator=objective.indicator)
+
+    objectives = tuple(meet(one) if one.name in names else one for one in run.objectives)
+    verdicts = [one.verdict for one in objectives if not one.informational]
+    return structs.replace(run, objectives=objectives, verdict=worst_verdict(verdicts) if verdicts else run.verdict)
