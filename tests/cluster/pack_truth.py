@@ -66,9 +66,9 @@ async def _ask_node(pod: str, address: str) -> dict:
     leaders, metrics = await asyncio.gather(
         _http(address, 8080, "/control/leaders?scope=global-control"), _http(address, 9464, "/metrics")
     )
-    alive = re.search(r'(?m)^mesh_gossip_members_peers\{.*"alive".*\} (\d+)', metrics)
+    peers = re.findall(r'(?m)^mesh_gossip_members_peers\{.*"(alive|left)".*\} (\d+)', metrics)
     term = int(_field("fenceToken", leaders) or 0)
-    return {"leads": _field("leaderId", leaders) == pod, "term": term, "alive": int(alive[1]) if alive else 0}
+    return {"leads": _field("leaderId", leaders) == pod, "term": term} | {status: int(count) for status, count in peers}
 
 
 _CLIENTS = {"etcd": _ask_etcd, "redis": _ask_redis, "node": _ask_node}
@@ -99,9 +99,10 @@ class Sample:
             "replicated": len(self.values("follows")) == 2,
             "same-leader": growth <= 0,
             "one-leader-for-most": growth <= 0,
-            "fence-grows": growth >= 0,
+            "no-election": growth <= 0,
             "all-alive": min(alive, default=0) == 5,
             "loss-is-known": max(alive, default=5) <= 4,
+            "marked-as-left": bool(self.values("left")),
             "leader-is-heard": not any(one["leads"] and one.get("alive") in {1, 2} for one in self.replies),
         }
 

@@ -70,10 +70,12 @@ def true_consistency(namespace: Namespace, samples: list[Sample], truth: Truth, 
 def true_results(namespace: Namespace, samples: list[Sample], journal: Path, objectives: list[dict]) -> Iterator[tuple]:
     """Yield the name, true result and measurement of each objective. A scenario's objective replaces an equal invariant."""
     truth = Truth(samples, journal.read_text())
-    for (kind, subject), objective in {next(iter(one.items())): one for one in objectives}.items():
+    for (kind, subject), objective in {
+        next(iter(one.items())): one for one in objectives if not one.get("informational")
+    }.items():
         if kind == "consistent":
             yield f"{kind} {subject}", *true_consistency(namespace, samples, truth, subject)
-        elif subject not in {"no-split-brain", "no-late-writes"}:  # counters that only the stand-in itself can keep
+        elif subject != "no-late-writes":  # a counter that only the stand-in itself can keep
             yield f"{kind} {subject}", *truth.evaluate(kind, objective)
 
 

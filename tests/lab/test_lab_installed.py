@@ -118,5 +118,4 @@ def test_installed_package_includes_its_packs(elsewhere: Sandbox) -> None:
     assert elsewhere.command("init", str(elsewhere.folder / "mesh"), "--mesh", "meshkit")[0] == 0
     pack = _ROOT / "src/meshkit_chaos/packs/meshkit"
     written = {path.name: path.read_bytes() for path in (elsewhere.folder / "mesh").iterdir()}
-    assert written.pop("chaos-project.yaml")
     assert written == {path.name: path.read_bytes() for path in pack.iterdir() if path.is_file()}

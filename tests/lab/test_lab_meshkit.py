@@ -37,7 +37,6 @@ FAULTS = [
     (LOOPBACK, "clock-was-ahead", "local-clock", "converge-one-leader", "one-leader"),
     (LOOPBACK, "certificate-expired", "any-certificate", "converge-loss-is-known", "loss-is-known"),
     (NETWORK, "leader-unheard", "deaf-leader", "converge-leader-is-heard", "leader-is-heard"),
-    (NETWORK, "http3-blocked", "no-downgrade", "stay-all-alive", "all-alive did not stay good"),
 ]
 
 

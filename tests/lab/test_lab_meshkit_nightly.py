@@ -98,10 +98,9 @@ class Team:
         """
         self.edit("chaos/chaos-scenarios.yaml", "  - id: leader-stopped\n", "  - id: leader-stopped\n    tags: [first]\n")
         policy = self.forge.repository / "chaos/chaos-gate.yaml"
-        head, _, rest = policy.read_text("utf-8").partition("requirements:\n")
-        (wanted,) = [one for one in rest.split("  - id: ") if one.startswith("orderly-end\n")]
-        limit = "    failures: {at_most: 1, nights: 10}\n"
-        policy.write_text(f"{head}requirements:\n  - id: {wanted}{limit}", encoding="utf-8")
+        head = policy.read_text("utf-8").partition("requirements:\n")[0]
+        requirement = "{id: first, scenarios: [leader-stopped], failures: {at_most: 1, nights: 10}}"
+        policy.write_text(f"{head}requirements: [{requirement}]\n", encoding="utf-8")
         routes = self.forge.repository / "chaos/chaos-notify.yaml"
         routes.write_text(f"{routes.read_text('utf-8')}rules: {{close_after: 1}}\n", encoding="utf-8")
 

@@ -10,8 +10,7 @@ import yaml
 
 from meshkit_chaos.authoring.from_compose.draft import Draft
 from meshkit_chaos.authoring.from_compose.known_servers import server_of
-from meshkit_chaos.authoring.from_compose.pack_adaptation import add_pack, add_pack_files, rewrite, set_threshold
-from meshkit_chaos.authoring.from_compose.service_layout import container_names
+from meshkit_chaos.authoring.from_compose.pack_adaptation import add_pack, add_pack_files, rewrite
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Snapshot
 from meshkit_chaos.authoring.from_kubernetes.containers import Container, reference_of
 from meshkit_chaos.authoring.from_kubernetes.starter_scenarios import find_metrics
@@ -93,11 +92,7 @@ def _meshkit_ports(member: Container, snapshot: Snapshot) -> dict[str, int]:
 
 
 def _adapt_meshkit(draft: Draft) -> None:
-    count, stores = len(container_names(draft.layout.members)), draft.layout.dependencies
-    set_threshold(draft, "all-alive", f"== {count}")
-    set_threshold(draft, "loss-is-known", f"<= {count - 1}")
-    set_threshold(draft, "leader-is-heard", f">= {count // 2 + 1}")
-    rewrite(draft, "counts five nodes", f"counts {count} nodes")
+    stores = draft.layout.dependencies
     draft.notes.append(f"each node's id must be its member name, such as {draft.layout.members[0].member_names[0]}")
     _leave_out(draft, "fault: (clock|certificate)-", "Kubernetes environments have no clock or certificate faults")
     if not stores:

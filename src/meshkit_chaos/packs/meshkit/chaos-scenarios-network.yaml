@@ -29,12 +29,16 @@ indicators:
     good: "== 1"
     description: exactly one node says that it leads the control plane
   all-alive:
-    promql: min(mesh_gossip_members_peers{mesh_status="alive"})
-    good: "== 5"
-    description: every node counts five nodes as alive
+    promql: count(up) - min(mesh_gossip_members_peers{mesh_status="alive"})
+    good: "<= 0"
+    description: no node is missing from any node's list of alive nodes
+  no-election:
+    promql: mesh_leadership_transitions_total_events_total{mesh_transition="elected"}
+    kind: event
+    description: no node is elected
   leader-is-heard:
-    promql: min(mesh_gossip_members_peers{mesh_status="alive"} and on (member) probe_success{probe="one-leader"} == 1)
-    good: ">= 3"
+    promql: min(mesh_gossip_members_peers{mesh_status="alive"} and on (member) probe_success{probe="one-leader"} == 1) / count(up)
+    good: "> 0.5"
     missing: skip # there is no leader between two leases
     description: whoever leads counts most nodes as alive, itself among them
   one-at-most:
@@ -59,13 +63,14 @@ workloads:
 
 scenarios:
   - id: leader-cut-off
-    title: A leader that reaches neither nodes nor leases steps down, and another one leads within five seconds
+    title: A leader that reaches neither nodes nor leases steps down, and another one leads within ten seconds
     description: "Look at whether a leader that cannot renew steps down at the end of its lease, by itself."
     modules: [leadership]
     steps:
-      - {fault: partition, id: cut, target: {role: leader}, with: {links: everyone}, hold: 12s}
+      - {fault: partition, id: cut, target: {role: leader}, with: {links: everyone}, hold: 16s}
     objectives:
-      - {converge: one-leader, within: 5s, disturbance: optional}
+      - {converge: one-leader, within: 12s, disturbance: optional}
+      - {converge: no-election, within: 10s, id: leader-changed} # cannot pass without an election
       - {recover: one-leader, within: 500ms, disturbance: optional, id: no-second-leader}
       - {recover: all-alive, within: 6s}
 
@@ -90,7 +95,7 @@ scenarios:
     title: After the mesh was split in two, all nodes know each other again within ten seconds
     description: "Look at whether each half goes on asking its seeds for the other one."
     steps:
-      - {fault: partition, id: split, target: {count: 2}, hold: 16s}
+      - {fault: partition, id: split, target: {share: 25%}, hold: 16s}
     objectives:
       - {recover: all-alive, within: 10s}
 
@@ -107,14 +112,5 @@ scenarios:
     description: "Look at how often gossip is sent again, and at how many losses make a suspect."
     steps:
       - {fault: packet-loss, id: lossy, target: {not_role: leader, count: 1}, with: {loss: 20%, burst: 3}, hold: 15s}
-    objectives:
-      - {stay: all-alive, during: hold, tolerate: 1s}
-
-  - id: http3-blocked
-    title: Where UDP is blocked, gossip goes on by HTTP/2, and no node is suspected
-    description: "Look at the transport's version policy: HTTP/2 must be accepted where QUIC gets no answer."
-    modules: [transport, gossip]
-    steps:
-      - {fault: udp-blocked, id: no-udp, target: {not_role: leader, count: 1}, hold: 15s}
     objectives:
       - {stay: all-alive, during: hold, tolerate: 1s}

@@ -3,8 +3,8 @@
 version: 1
 scenarios: chaos-scenarios-upgrade.yaml
 probes: {one-leader: leader}
-series:
-  'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {0s: 5}, by: each}
+series: # 99 alive nodes stands for all of them, and 1 for too few, so that the tests fit any number of nodes
+  'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {0s: 99}, by: each}
 
 tests:
   - {scenario: new-version, world: {leader back after: 1s}, expect: pass}
@@ -12,7 +12,7 @@ tests:
     scenario: new-version
     world:
       leader back after: 1s
-      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {1s: 1, 25s: 5}, by: each}}
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {1s: 1, 25s: 99}, by: each}}
     expect: {verdict: fail, objective: recover-all-alive}
   - name: each version has its own leader
     scenario: new-version
@@ -36,7 +36,7 @@ tests:
     scenario: mixed-leader-crashed
     world:
       leader back after: 1s
-      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {20s: 2}, by: each}}
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {20s: 1}, by: each}}
     expect: {verdict: fail, objective: recover-all-alive}
 
   - {scenario: rollback, world: {leader back after: 1s}, expect: pass}
@@ -48,5 +48,5 @@ tests:
     scenario: rollback
     world:
       leader back after: 1s
-      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 5, steps: {20s: 1, 42s: 5}, by: each}}
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {20s: 1, 42s: 99}, by: each}}
     expect: {verdict: fail, objective: recover-all-alive}

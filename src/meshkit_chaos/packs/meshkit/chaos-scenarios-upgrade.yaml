@@ -32,9 +32,9 @@ indicators:
     good_when_down: true
     description: no two nodes say that they lead
   all-alive:
-    promql: min(mesh_gossip_members_peers{mesh_status="alive"})
-    good: "== 5"
-    description: every node counts five nodes as alive
+    promql: count(up) - min(mesh_gossip_members_peers{mesh_status="alive"})
+    good: "<= 0"
+    description: no node is missing from any node's list of alive nodes
 
 workloads:
   lease:                              # finds two leaders between two samples, and a fence token that does not increase
@@ -66,7 +66,7 @@ scenarios:
     title: When the leader crashes halfway through the upgrade, another node takes over
     description: Check whether each version can take over a lease that the other version wrote.
     steps:
-      - {fault: upgrade, id: half, target: {count: 2}, with: {pause: 2s, drain: first}}
+      - {fault: upgrade, id: half, target: {share: 25%}, with: {pause: 2s, drain: first}}
       - {wait: 10s}
       - {fault: kill, id: crash, target: {role: leader}, hold: 14s}
     objectives:

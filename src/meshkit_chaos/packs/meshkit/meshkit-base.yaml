@@ -18,16 +18,16 @@ drain:
   http:
     method: POST
     url: http://${member.host}:${member.port.control}/control/upgrade/drain
+    headers: {Content-Type: application/json}
     body: '{"reason": "upgrade"}'
   until:
     http: {url: "http://${member.host}:${member.port.control}/control/upgrade", path: state, equals: 2}
   within: 10s
 
 metrics:
-  url: http://${member.host}:${member.port.metrics}/metrics
+  url: http://${member.host}:${member.port.metrics}/omnirelay/metrics
   every: 500ms
   timeout: 500ms
   names:
     - mesh_gossip_members_peers
-    - mesh_leadership_split_brain_total_events_total
     - mesh_leadership_transitions_total_events_total

@@ -3,6 +3,6 @@
 version: 1
 extends: meshkit.yaml
 name: meshkit-network
-class: meshkit-5-network
+class: meshkit-network
 network: isolated
 remove: [clock]

@@ -3,6 +3,6 @@
 version: 1
 extends: stand-in.yaml
 name: meshkit-stand-in-network
-class: meshkit-stand-in-5-network
+class: stand-in-network
 network: isolated
 remove: [clock, certificates, env.MESH_CERT, env.MESH_KEY, env.MESH_AUTHORITY]

@@ -2,7 +2,7 @@
 version: 1
 extends: stand-in.yaml
 name: meshkit-stand-in-upgrade
-class: meshkit-stand-in-5-upgrade
+class: stand-in-upgrade
 binaries:
   node: {path: meshkit_stand_in.py, native: any}
 command: ["${var.python}", "${binary.node}"]

@@ -6,7 +6,7 @@ version: 1
 extends: meshkit-base.yaml
 name: meshkit-stand-in
 kind: process
-class: meshkit-stand-in-5-loopback
+class: stand-in-loopback
 clock: wall # gives each node its own clock, if libfaketime is installed
 
 vars:
