@@ -79,4 +79,6 @@ def _meet_objectives(run: PastRun, names: Collection[str]) -> PastRun:
 
     objectives = tuple(meet(one) if one.name in names else one for one in run.objectives)
     verdicts = [one.verdict for one in objectives if not one.informational]
-    return structs.replace(run, objectives=objectives, verdict=worst_verdict(verdicts) if verdicts else run.verdict)
+    verdict = worst_verdict(verdicts) if verdicts else run.verdict
+    excused = tuple(name for name in details.excused if name not in names)
+    return structs.replace(run, objectives=objectives, verdict=verdict, details=structs.replace(details, excused=excused))

@@ -18,6 +18,7 @@ from meshkit_chaos.gate.release_comparison import find_objective
 from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
+from meshkit_chaos.gate.uncleared_misses import UnclearedMiss
 from meshkit_chaos.gate.usual_run_options import usual_options
 from meshkit_chaos.history.data_model import PastRun, PastScenario, RunContext
 from meshkit_chaos.history.rerun_command_line import allowing_commands, format_run_command, subject_options
@@ -112,6 +113,17 @@ def spread_rerun_command(case: RequiredScenario, repeats: int, window_ns: int, *
     return rerun_command(
         case, "--repeat", str(repeats), "--spread", str(Duration(window_ns or _DEFAULT_WINDOW_NS)), cluster=cluster
     )
+
+
+def offset_rerun_command(case: RequiredScenario, miss: UnclearedMiss) -> str:
+    """Return the command that repeats a run where it ran and at its injection offset, often enough for a busy machine."""
+    offset = miss.run.moment or 0
+    extra = ["--offset", str(Duration(offset))] if miss.run.faults or miss.run.moment is not None else []
+    extra += ["--spread", str(Duration(offset))] if 0 < case.option_window < offset else []
+    extra += ["--repeat", str(miss.busy_passes)] if miss.busy_passes > case.planned_runs else []
+    defined = next((one for one in case.variants if one.produced(miss.result)), case.defined)
+    where = replace(case, own=(miss.result,), defined=defined, environment=case.environment_of(miss.result))
+    return rerun_command(where, *extra, cluster=cluster_of(miss.result))
 
 
 def rerun_command(case: RequiredScenario, *extra: str, cluster: str = "", runs: int = 0) -> str:

@@ -19,6 +19,7 @@ from meshkit_chaos.gate.policy_data_model import ListedEnvironment, Requirement
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.scenario_selection import in_required_class
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
+from meshkit_chaos.gate.uncleared_misses import UnclearedMiss, excused_objectives, find_uncleared_misses
 from meshkit_chaos.gate.usual_run_options import usual_environment_first, usual_window
 from meshkit_chaos.history.data_model import DEFAULT_FILE, PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
@@ -154,18 +155,38 @@ class RequiredScenario:
     def current_results(self) -> tuple[PastScenario, ...]:
         """The build's results of this scenario, without inconclusive or invalid ones that a newer result has replaced.
 
-        A result is replaced only by a more conclusive one from the same cluster, and from the same listed environment.
+        A result is replaced only by a more conclusive one from the same cluster, and from the same listed environment. One with
+        an uncleared miss stays if its times were measured, so that an override must accept them.
         """
+        missed = {one.result.invocation for one in self.uncleared_misses}
         listed = {one.path for one in self.listed if not one.cluster}
         best: Counter[tuple[str, str]] = Counter()
         kept = []
         for result in self.own:
             cluster, path, rank = cluster_of(result), self.environment_of(result), _conclusiveness(result)
             place = (cluster, path if path in listed else "")
-            if rank >= best[place] or "fail" in result.objectives.values():
+            if rank >= best[place] or "fail" in result.objectives.values() or (rank and result.invocation in missed):
                 kept.append(result)
             best |= Counter({place: rank, (cluster, ""): rank})
         return tuple(kept)
+
+    @property
+    def uncleared_misses(self) -> tuple[UnclearedMiss, ...]:
+        """The excused misses of required objectives that no pass in the same cluster, environment and file has cleared.
+
+        Marking a run as invalid does not clear its miss, because that needs no approval.
+        """
+        places: dict[tuple[str, str, str], list[PastScenario]] = {}
+        for result in (*self.own, *(one for one in self.set_aside if in_required_class(self.requirement, one))):
+            file = next((one.file for one in self.variants if len(self.variants) > 1 and one.produced(result)), "")
+            places.setdefault((cluster_of(result), self.environment_of(result), file), []).append(result)
+        return tuple(
+            miss
+            for results in places.values()
+            for name in dict.fromkeys(name for one in results for run in one.runs for name in excused_objectives(run))
+            for miss in find_uncleared_misses(results, name, self.weaker)
+            if name in self.counted_objectives(miss.result)
+        )
 
     @property
     def newest(self) -> PastScenario | None:

@@ -1,8 +1,8 @@
 """Evaluation of one required scenario: whether the build's results satisfy it, and what would open the gate.
 
 Every failure of the build counts, however old, and a later pass does not erase it. A newer pass replaces undecided results,
-except when the build is compared with earlier releases, where every result counts. The newest result must be a fresh pass,
-enough runs must have passed, and no announced result may be missing from the history.
+except for excused misses, and except when the build is compared with earlier releases, where every result counts. The newest
+result must be a fresh pass, enough runs must have passed, and no announced result may be missing from the history.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ from meshkit_chaos.gate.remedy_commands import (
     earlier_time_notes,
     further_run_commands,
     invalidate_commands,
+    offset_rerun_command,
     override_commands,
     rerun_command,
     restore_and_run_command,
@@ -75,7 +76,7 @@ def evaluate_scenario(case: RequiredScenario, evidence: Evidence, policy: Policy
     """Run all of the release gate's checks on one required scenario, and return the outcome with its explanation."""
     item = (_check_failures(case) if case.attributed else None) or _check_missing_result(case) or _check_failures(case)
     unpassed = _find_clusters_without_pass(case) if case.own else {}
-    item = item or _check_each_environment(case, evidence)
+    item = item or _check_excused_misses(case) or _check_each_environment(case, evidence)
     if item is None and (item := _check_newest_result(case) or _check_age_and_run_count(case)):
         cluster = cluster_of(case.own[0])
         if cluster in unpassed:  # each cluster needs its own number of runs
@@ -492,6 +493,28 @@ def _describe_failure(result: PastScenario, objectives: Iterable[str]) -> str:
             others = [other for other in names if other != name]
             return f"{name}: {slowest.sentence}" + (f"; {', '.join(others)} also failed" if others else "")
     return result.sentence or "it failed"
+
+
+def _check_excused_misses(case: RequiredScenario) -> Item | None:
+    """Return a blocking gate check if a miss was excused, and neither later passes nor an override have cleared it."""
+    misses = [one for one in case.uncleared_misses if one.objective not in case.waivers]
+    if not misses:
+        return None
+    first = misses[0]
+    seen = find_objective(first.run, first.objective)
+    offset = f" at the injection offset {Duration(first.run.moment)}" if first.run.moment else ""
+    sentence = f"{first.objective} has an excused miss{offset}" + (f": {seen.sentence}" if seen and seen.sentence else "")
+    remedy = f"get one pass at the same offset on a quiet machine, or {first.busy_passes} on a busy one, and import the results"
+    commands = list(dict.fromkeys(offset_rerun_command(case, one) for one in misses))
+    item = make_item(
+        case,
+        "inconclusive",
+        prefix_with_cluster(first.result, sentence),
+        remedy=remedy,
+        commands=commands,
+        verdict="inconclusive",
+    )
+    return _with_borderline_override(item, case, first.result)
 
 
 def _check_newest_result(case: RequiredScenario) -> Item | None:

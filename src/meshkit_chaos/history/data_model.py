@@ -46,12 +46,15 @@ class RunDetails(Struct, frozen=True, kw_only=True, omit_defaults=True, gc=False
     """The parts of a run's evaluation that the verdicts of its objectives do not show.
 
     ``checks``: the worst verdict of the findings that are not about an objective, with its sentence in ``cause`` unless it is
-    a pass. ``missed``: the objectives that failed by their own measurement.
+    a pass. ``missed``: the objectives that failed by their own measurement. ``excused``: the objectives whose miss was excused.
+    ``busy``: the machine was busy during the run.
     """
 
     checks: VerdictName = "pass"
     cause: str = ""
     missed: tuple[str, ...] = ()
+    excused: tuple[str, ...] = ()
+    busy: bool = False
 
 
 class PastRun(Struct, frozen=True, kw_only=True):

@@ -17,6 +17,7 @@ from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext, RunDetails
 from meshkit_chaos.history.rerun_command_line import with_environment_file
 from meshkit_chaos.json_codec import encode
+from meshkit_chaos.judge.excused_misses import has_excused_miss
 from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.judge.invocation_verdict import worst_environment_state
 from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
@@ -173,6 +174,8 @@ def _run_details(verdict: Verdict) -> RunDetails:
         checks=checks,
         cause=next((one.sentence for one in troubles if one.verdict == checks), ""),
         missed=tuple(one.id for one in counted if one.about == "objective" and one.verdict == "fail"),
+        excused=tuple(one.id for one in counted if one.about == "objective" and has_excused_miss(verdict, one.id)),
+        busy=bool(verdict.busy),
     )
 
 

@@ -1,0 +1,49 @@
+"""The excused misses of a build that no later pass has cleared, across all of its results of one scenario."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
+
+from meshkit_chaos.history.data_model import PastRun, PastScenario
+from meshkit_chaos.judge.excused_misses import Attempt, uncleared_misses
+
+
+class UnclearedMiss(NamedTuple):
+    """A run in which an objective's miss was excused, and the number of passes on a busy machine that would clear it."""
+
+    result: PastScenario
+    run: PastRun
+    objective: str
+    busy_passes: int
+
+
+def excused_objectives(run: PastRun) -> tuple[str, ...]:
+    """Return the objectives that a run missed with an excuse."""
+    return run.details.excused if run.details else ()
+
+
+def find_uncleared_misses(results: Sequence[PastScenario], objective: str, weaker: Collection[str]) -> Iterator[UnclearedMiss]:
+    """Yield an objective's uncleared misses in results from one environment, newest first.
+
+    The passes of invalidated results, and of the less strict invocations in ``weaker``, clear nothing.
+    """
+    runs = [(result, run) for result in sorted(results, key=lambda one: (one.at, one.invocation)) for run in result.runs]
+    attempts = [
+        Attempt(
+            offset=run.moment or 0,
+            passed=_verdict_of(run, objective) == "pass" and result.counts and result.invocation not in weaker,
+            excused=objective in excused_objectives(run),
+            busy=run.details is None or run.details.busy,
+        )
+        for result, run in runs
+    ]
+    needed = uncleared_misses(attempts)
+    for (result, run), attempt in zip(reversed(runs), reversed(attempts), strict=True):
+        if attempt.excused and attempt.offset in needed:
+            yield UnclearedMiss(result, run, objective, needed[attempt.offset])
+
+
+def _verdict_of(run: PastRun, objective: str) -> str:
+    """Return an objective's verdict, or the run's if the objective has been renamed or removed since."""
+    return next((one.verdict for one in run.objectives if one.name == objective), run.verdict)
