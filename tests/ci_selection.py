@@ -115,7 +115,10 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "lab/test_lab_meshkit.py::test_stand_in_without_bugs_passes_every_scenario": ("leader-frozen", "mesh-split"),
     "lab/test_lab_meshkit_nightly.py::test_failure_blocks_releases_until_it_is_fixed": 0,
     "lab/test_lab_network.py::test_two_concurrent_networks_do_not_interfere": 0,
-    "lab/test_lab_packs.py::test_unedited_pack_gets_its_documented_verdicts": ("etcd", "meshkit"),
+    "lab/test_lab_packs.py::test_the_gate_opens_for_the_healthy_system_and_closes_for_a_broken_one": (
+        "etcd-few",
+        "meshkit-few",
+    ),
     "lab/test_lab_persistent_environment.py::test_runs_are_rejected_until_recover_if_both_are_dead": ("leader-killed-long",),
     "lab/test_lab_shrink.py::test_shrink_reduces_the_scenario_to_the_leader_kill": 0,
     "lab/test_lab_storm.py::test_disrupted_run_leaves_nothing_and_never_falsely_passes": 2,

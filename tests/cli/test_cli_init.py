@@ -131,11 +131,11 @@ def test_unknown_pack_is_rejected_with_suggestions(tmp_path: Path, golden) -> No
 
 def test_a_pack_overwrites_nothing(tmp_path: Path) -> None:
     """If one file already exists, no file of the pack is written."""
-    (tmp_path / "chaos-gate.yaml").write_text("mine", encoding="utf-8")
+    (tmp_path / "meshkit.yaml").write_text("mine", encoding="utf-8")
     ended = command("init", "--mesh", "meshkit")
     assert ended.code == 4
-    assert "chaos-gate.yaml" in ended.err
-    assert list_file_names(tmp_path) == ["chaos-gate.yaml"]
+    assert "meshkit.yaml" in ended.err
+    assert list_file_names(tmp_path) == ["meshkit.yaml"]
 
 
 @pytest.mark.parametrize(("hold", "code"), [("6s", 1), ("4s", 0)])
@@ -154,7 +154,8 @@ def test_the_starter_scenario_fails_a_slow_election(
 
 
 @pytest.mark.parametrize("name", ["chaos-gate.yaml", "chaos-project.yaml"])
-def test_an_existing_policy_or_project_file_is_kept(tmp_path, name):
+@pytest.mark.parametrize("option", ["--simulated", "--mesh=etcd"])
+def test_an_existing_policy_or_project_file_is_kept(tmp_path, name, option):
     """A team may write either before it runs `init`."""
     (tmp_path / name).write_text("mine")
-    assert (command("init", "--simulated").code, (tmp_path / name).read_text()) == (0, "mine")
+    assert (command("init", option).code, (tmp_path / name).read_text()) == (0, "mine")

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import json
 import re
+import subprocess
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 import pytest
 from in_process_cli import command
 
 from meshkit_chaos.authoring.scenario_pack_lookup import list_packs
+from meshkit_chaos.pipelines.policy_fit_checks import find_unrun_scenarios, read_project_policy
+from meshkit_chaos.project.lookup import project_or_defaults
 
 README_ROW = re.compile(r"^\| `([a-z0-9-]+)` \| ", re.MULTILINE)
+FAILING_ROW = re.compile(r"^\| `([a-z0-9-]+)` \| fail \| ", re.MULTILINE)
 SCENARIO_ID = re.compile(r"^  - id: (\S+)$", re.MULTILINE)
 SMOKE_TAG = re.compile(r"^    tags: \[smoke\]$", re.MULTILINE)
 LONGEST_LINE = 100
@@ -53,6 +58,26 @@ def test_pack_readme_lists_each_scenario_once(laid_down: Path) -> None:
     written = [name for file in scenario_files(laid_down) for name in SCENARIO_ID.findall(file.read_text("utf-8"))]
     assert README_ROW.findall(page) == written
     assert len(page.partition("\n")[0]) <= LONGEST_LINE
+
+
+def test_pack_policy_requires_what_the_project_runs(laid_down: Path) -> None:
+    """Every scenario that the policy requires is in a file that CI runs, and the other way round."""
+    subprocess.run(["git", "init", "--quiet"], check=True)
+    project = project_or_defaults()
+    policy = read_project_policy(project)
+    assert policy is not None
+    assert list(find_unrun_scenarios(project, policy)) == []
+    assert all(any(fnmatchcase(name, one) for one in policy.files or ("*",)) for name in project.scenarios)
+
+
+def test_pack_policy_declares_the_documented_failures(laid_down: Path) -> None:
+    """A scenario that CI runs has known failures if its row in the README says that it fails."""
+    project = project_or_defaults()
+    policy = read_project_policy(project)
+    assert policy is not None
+    run = {name for file in project.scenarios for name in SCENARIO_ID.findall(Path(file).read_text("utf-8"))}
+    failing = FAILING_ROW.findall((laid_down / "README.md").read_text("utf-8"))
+    assert {one.scenario for one in policy.known_failures} >= run.intersection(failing)
 
 
 def test_one_scenario_gives_the_first_verdict(laid_down: Path) -> None:

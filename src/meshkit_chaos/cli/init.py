@@ -124,7 +124,7 @@ def init_command(
     files[environment] = _read_bundled_file("demo" if lab else "starter", environment)
     readme = _read_bundled_file("starter", _README).replace(_ENVIRONMENT_PLACEHOLDER, environment)
     files[_README] = readme
-    if simulated and not (folder / POLICY).exists():
+    if simulated:
         files[POLICY] = _read_bundled_file("starter", POLICY).replace("requirements:", f"{_ACCEPT_SIMULATED}requirements:")
     return _create_project_files(folder, files, form, "meshkit-chaos test && meshkit-chaos run")
 
@@ -207,13 +207,12 @@ def _create_project_files(folder: Path, files: dict[str, str], output_format: st
 def _write_project(folder: Path, files: dict[str, str]) -> list[str]:
     """Write the files into ``folder``, and return their paths.
 
-    A policy and a project file are added. If these or the README exist, they are kept. Raises UsageError if any other
-    file exists.
+    A policy and a project file are added unless ``files`` has them. If these or the README exist, they are kept.
+    Raises UsageError if any other file exists.
     """
-    optional = (_README, *(name for name in (POLICY, PROJECT_FILE) if name not in files))
     files.setdefault(POLICY, _read_bundled_file("starter", POLICY))
     files.setdefault(PROJECT_FILE, _format_project_file(files))
-    kept = [name for name in optional if (folder / name).exists()]
+    kept = [name for name in (_README, POLICY, PROJECT_FILE) if (folder / name).exists()]
     files = {name: text for name, text in files.items() if name not in kept}
     _check_no_overwrite(folder, tuple(files))
     _write_new_files(folder, files)

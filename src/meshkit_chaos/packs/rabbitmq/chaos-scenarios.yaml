@@ -74,6 +74,7 @@ scenarios:
     description: >-
       Nobody hears that a frozen node is gone: it is given up after `net_ticktime` (60 s), and a quarter of it more. When it thaws, Mnesia
       holds the mesh for partitioned, and `cluster_partition_handling` (ignore) decides whether anybody mends that: `autoheal` does.
+    rollback: {within: 90s, verify: [publish, three-replicas]} # an objective checks one-leader, so a policy can name that failure
     steps:
       - {fault: pause, id: freeze, target: {role: leader}, hold: 80s}
     objectives:
