@@ -39,7 +39,6 @@ spec:
             - {name: MESH_METRICS_PORT, value: "9464"}
             - {name: MESH_SEEDS, value: "node-0.node:7946,node-1.node:7946,node-2.node:7946,node-3.node:7946,node-4.node:7946"}
             - {name: MESH_LEASES, value: "$(LEASES_SERVICE_HOST):7000"}
-            - {name: MESH_LEASE, value: "3.5"}
           ports: [{name: control, containerPort: 8080}, {name: metrics, containerPort: 9464}]
           readinessProbe: {httpGet: {path: /control/peers, port: control}, periodSeconds: 2}
           resources: {requests: {cpu: 50m, memory: 32Mi}}

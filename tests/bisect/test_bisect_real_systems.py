@@ -146,7 +146,7 @@ def plant_in_etcd(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
 
 
 def plant_in_stand_in(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
-    """Build a history of the MeshKit stand-in script, whose bad commit trusts when other nodes last saw a node."""
+    """Build a history of the MeshKit stand-in script, whose bad commit gossips with too few peers."""
     made, node = MadeUpRepository(folder, like=PACKS / "meshkit"), "meshkit_stand_in.py"
     old = 'command: ["${var.python}", "${environment.dir}/meshkit_stand_in.py"]'
     new = f'binaries:\n  node: {{path: {node}, native: any}}\ncommand: ["${{binary.node}}"]'
@@ -157,7 +157,7 @@ def plant_in_stand_in(folder: Path) -> tuple[MadeUpRepository, str, list[str]]:
     made.git("tag", "--force", "good")
     for number in range(8):
         if number == 5:
-            culprit = made.edit("Believe what others saw", node, '"stale-last-seen" in self.faults', "True")
+            culprit = made.edit("Gossip less", node, '"stale-last-seen" in BUGS', "True")
         else:
             made.edit(f"Note {number}", node, "\nSCOPE =", f"\n# note {number}\nSCOPE =")
     return made, culprit, ["quiet"]

@@ -39,39 +39,43 @@ class Store:
         self.rejected: Counter[int] = Counter()
 
     def answer(self, action: str, request: dict[str, Any]) -> dict[str, Any]:
-        """Acquire, renew, release or get a leader lease as far as allowed, and return it with its remaining seconds.
-
-        ``request`` is the JSON request, with the lease's scope, the requesting node and the duration.
-        """
-        now = request.get("now", time.time())
+        """Perform an action if it is allowed. Return whether it was, and the lease, which stays after its expiry."""
         with self.lock:
+            now = time.time()
             lease = self.leases.setdefault(request["scope"], {"leaderId": "", "fenceToken": 0, "until": 0.0, "since": 0.0})
-            mine, free = lease["leaderId"] == request["leaderId"], now >= lease["until"]
+            held = (lease["leaderId"], lease["fenceToken"]) == (request["leaderId"], request["fenceToken"])
+            expired = now >= lease["until"]
+            granted = {"acquire": expired, "renew": held and not expired, "release": held}.get(action, False)
             if action == "write" and request["fenceToken"] < lease["fenceToken"]:
                 self.rejected[request["fenceToken"]] += 1
-            if action == "acquire" and (free or mine):
-                lease |= {"leaderId": request["leaderId"], "fenceToken": request.get("fenceToken", lease["fenceToken"] + 1)}
-            if (action == "acquire" and (free or mine)) or (action == "renew" and mine and not free):
-                lease |= {"since": now, "until": now + request["lasting"]}
-            if action == "release" and mine:
-                lease["until"] = 0.0
-            if action not in {"get", "write"}:
-                self._keep()
-            return self._describe_lease(request["scope"], lease, now)
+            if granted:
+                if action == "acquire":
+                    lease |= {"leaderId": request["leaderId"], "fenceToken": next_token(lease, request["bugs"])}
+                lease |= (
+                    {"leaderId": "", "until": 0.0} if action == "release" else {"since": now, "until": now + request["seconds"]}
+                )
+                self._save()
+            return {"granted": granted, "lease": describe(request["scope"], lease) if lease["leaderId"] else None}
 
-    def _keep(self) -> None:
+    def _save(self) -> None:
         """Save all leases to the file atomically."""
         new = self.file.with_suffix(".new")
         new.write_text(json.dumps(self.leases), encoding="utf-8")
         new.replace(self.file)
 
-    def _describe_lease(self, scope: str, lease: dict[str, Any], now: float) -> dict[str, Any]:
-        """Return a lease as the JSON object that clients receive, including its remaining seconds."""
-        return {
-            "scope": scope, "scopeKind": "global", "leaderId": lease["leaderId"], "term": lease["fenceToken"],
-            "fenceToken": lease["fenceToken"], "issuedAt": stamp(lease["since"]), "expiresAt": stamp(lease["until"]),
-            "labels": {}, "left": lease["until"] - now,
-        }  # fmt: skip
+
+def next_token(previous: dict[str, Any], bugs: list[str]) -> int:
+    """Return the fence token that follows a released or expired lease, given the stand-in's deliberate bugs."""
+    ending = "expiry" if previous["leaderId"] else "release"
+    return 1 if "repeated-token" in bugs or f"token-restarts-after-{ending}" in bugs else int(previous["fenceToken"]) + 1
+
+
+def describe(scope: str, lease: dict[str, Any]) -> dict[str, Any]:
+    """Return a lease as the JSON object that clients receive."""
+    return {
+        "scope": scope, "scopeKind": "global", "leaderId": lease["leaderId"], "term": lease["fenceToken"],
+        "fenceToken": lease["fenceToken"], "issuedAt": stamp(lease["since"]), "expiresAt": stamp(lease["until"]), "labels": {},
+    }  # fmt: skip
 
 
 class Answers(BaseHTTPRequestHandler):
@@ -113,6 +117,7 @@ def main() -> None:
     """Serve the lease store with the host, port and file given on the command line."""
     host, port, file = sys.argv[1:]
     Answers.store = Store(Path(file))
+    ThreadingHTTPServer.request_queue_size = 128  # connections pile up while the store is frozen
     ThreadingHTTPServer((host, int(port)), Answers).serve_forever()
 
 

@@ -1,56 +1,50 @@
 """A stand-in for one MeshKit node, for machines without .NET. It is not MeshKit, and shares no code with it.
 
 It imitates what a real node shows from outside: the control API, the metric names, gossip between processes, and leases with
-fencing in a shared store (``lease_store.py``). It uses MeshKit's timings, and is configured by environment variables.
-``MESH_FAULTS`` enables deliberate bugs, each of which breaks one guarantee:
-
-* ``stale-last-seen``: accepts other nodes' last-seen times even if it has newer ones
-* ``local-clock``: expires other nodes' leases by its own clock
-* ``no-step-down``: still claims to be the leader after its lease has expired
-* ``slow-join``: counts a new node only after five seconds
-* ``drain-ignored``: reports that it is drained, but keeps its lease when it exits
-* ``deaf-leader``: leads and stands for election although it hears no other node
-* ``no-downgrade``: gossips only over HTTP/3, with no fallback
-* ``any-certificate``: gossips with peers that present any certificate, or none
-* ``repeated-token``: takes the lease with the same fence token as every other leader
-* ``late-writes``: keeps writing to the fenced test store for 50 ms after its lease has expired
+fencing in a shared store (``lease_store.py``). It has MeshKit's default timings, and its weaknesses, which README.md lists.
+It needs only Python's standard library, and is configured by environment variables.
 """
 
 from __future__ import annotations
 
 import contextlib
+import functools
 import http.client
 import json
+import math
 import os
 import queue
 import random
+import select
 import signal
-import socket
+import socketserver
 import ssl
 import sys
+import tempfile
 import threading
 import time
 import uuid
-import zlib
+from collections import Counter
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from functools import partial
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
+from pathlib import Path
 from typing import Any
 
-FAULTS = (
-    "stale-last-seen",
-    "local-clock",
-    "no-step-down",
-    "slow-join",
-    "drain-ignored",
-    "deaf-leader",
-    "no-downgrade",
-    "any-certificate",
-    "repeated-token",
-    "late-writes",
+# Deliberate bugs: `--var regression=NAME` enables one, and `--var faults=NAME,NAME` several.
+KNOWN_BUGS = (
+    "ignores-expiry",  # the leader leads after its lease has expired, until the store contradicts it
+    "token-restarts-after-release",  # the fence token is 1 again after a leader released its lease
+    "token-restarts-after-expiry",  # the fence token is 1 again after a lease expired
+    "late-step-down",  # a leader that finds its lease expired steps down 0.6 s later
+    "slow-suspicion",  # a silent peer becomes suspect after 15 s instead of 5 s
+    "never-left",  # a suspect is never marked as left
+    "no-step-down",  # a leader never steps down
+    "repeated-token",  # every leader gets the same fence token
+    "late-writes",  # a leader writes to the fenced test store after it found its lease expired
+    "drain-ignored",  # a leader keeps its lease when it exits
+    "any-certificate",  # gossip accepts any certificate, or none
+    "stale-last-seen",  # gossip reaches one peer per round, so outdated last-seen times make healthy nodes suspect
 )
 WIRE_FORMAT = 1
 """A node ignores gossip in another format. Change the number to see a release that cannot be rolled out."""
@@ -59,48 +53,31 @@ SNAPSHOT, OBSERVED, ELECTED, RENEWED, LOST, EXPIRED, STEPPED_DOWN = range(7)
 TRANSITIONS = ("snapshot", "observed", "elected", "renewed", "lost", "expired", "steppedDown")
 ALIVE, SUSPECT, LEFT = "Alive", "Suspect", "Left"
 BOUNDS = (0, 5, 10, 25, 50, 75, 100, 250, 500, 750, 1000, 2500, 5000, 7500, 10000)
-JOIN_HELD_BACK_S = 5.0
-LATE_WRITES_S = 0.05
-UNHEARD_GRACE_S = 2.0  # an isolated leader waits this long for gossip before it steps down
-LONGEST_DATAGRAM = 1200
-SEEKING = 0.2
+REQUEST_ERRORS = (OSError, ValueError, http.client.HTTPException)
+Json = dict[str, Any]
 
 
-def setting(name: str, usual: str = "") -> str:
-    """Return the environment variable ``MESH_<name>``, or the default ``usual`` if it is unset."""
-    return os.environ.get(f"MESH_{name}", usual)
+def setting(name: str, default: str = "") -> str:
+    """Return the environment variable ``MESH_<name>``."""
+    return os.environ.get(f"MESH_{name}", default)
 
 
-@dataclass(frozen=True)
-class Times:
-    """MeshKit's intervals and timeouts in seconds. ``MESH_FASTER=4`` makes everything four times as fast."""
+NODE, HOST = setting("NODE"), setting("HOST", "127.0.0.1")
+BUGS = frozenset(f"{setting('REGRESSION')},{setting('FAULTS')}".split(",")) - {""}
 
-    faster: float = float(setting("FASTER", "1"))
-    lease: float = float(setting("LEASE", "8")) / faster
-    renew_at: float = float(setting("RENEW_AT", "3")) / faster
-    check_every: float = 0.75 / faster
-    backoff: float = 0.5 / faster
-    gossip: float = 1.0 / faster
-    suspicion: float = 5.0 / faster
-    ping: float = 2.0 / faster
-    left: float = (5.0 + 3 * 2.0) / faster
-    join: float = JOIN_HELD_BACK_S / faster
+SECOND = 1 / float(setting("FASTER", "1"))  # MESH_FASTER=4 makes everything four times as fast
+LEASE = float(setting("LEASE", "8")) * SECOND
+RENEW_AT = float(setting("RENEW_AT", "3")) * SECOND
+CHECK_EVERY = (0.775 * SECOND, 0.875 * SECOND)
+GOSSIP_EVERY = 1 * SECOND
+TIMEOUT = 2 * SECOND
+SUSPECT_AFTER = (15 if "slow-suspicion" in BUGS else 5) * SECOND
+LEFT_AFTER = math.inf if "never-left" in BUGS else SUSPECT_AFTER + 3 * TIMEOUT
 
 
-def by_tls(*, server: bool) -> ssl.SSLContext | None:
-    """Build the TLS context for one new connection, or return None if nodes have no certificates.
-
-    The certificate is loaded each time, so that a replacement takes effect at once.
-    """
-    if not setting("CERT"):
-        return None
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
-    context.load_cert_chain(setting("CERT"), setting("KEY"))
-    context.load_verify_locations(setting("AUTHORITY"))
-    trusting = "any-certificate" in setting("FAULTS")
-    context.check_hostname = not server and not trusting
-    context.verify_mode = ssl.CERT_NONE if trusting else ssl.CERT_REQUIRED
-    return context
+def sleep(seconds: float) -> None:
+    """Wait without ``time.sleep``, which some versions of libfaketime break."""
+    threading.Event().wait(seconds)
 
 
 def stamp(seconds: float) -> str:
@@ -108,14 +85,52 @@ def stamp(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat()
 
 
-class Metrics:
-    """The node's metrics, named as OpenTelemetry's Prometheus exporter does: with the unit and ``_total``.
+def post(link: http.client.HTTPConnection, path: str, body: Json) -> Json:
+    """Send a JSON request and return the JSON response. Raises one of ``REQUEST_ERRORS``."""
+    link.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
+    return dict(json.loads(link.getresponse().read()))
 
-    To imitate other exporters, ``MESH_NAMES=plain`` omits both suffixes and ``MESH_NAMES=dots`` uses dotted names.
-    """
+
+def read_pkcs12(pfx: bytes) -> str:
+    """Return the key and certificate of an unencrypted PKCS#12 file in PEM format, the only one that ``ssl`` loads."""
+
+    def value_after(identifier: str, *, wrappers: int) -> bytes:
+        rest = pfx.partition(bytes.fromhex(identifier))[2]
+        if not rest:
+            raise ValueError("MESH_CERT must name a PKCS#12 file without a password, such as ${certificate.pfx}")
+        for _ in range(wrappers):  # in DER, a value follows a tag and a length of one or more bytes
+            start = 2 + (rest[1] - 128 if rest[1] > 128 else 0)
+            rest = rest[start : start + (int.from_bytes(rest[2:start], "big") or rest[1])]
+        return rest
+
+    key = value_after("060b2a864886f70d010c0a0101", wrappers=1)  # keyBag in RFC 7292
+    certificate = value_after("060a2a864886f70d01091601", wrappers=2)  # x509Certificate
+    return ssl.DER_cert_to_PEM_cert(key).replace(" CERTIFICATE-", " PRIVATE KEY-") + ssl.DER_cert_to_PEM_cert(certificate)
+
+
+def tls_context(*, server: bool) -> ssl.SSLContext | None:
+    """Return the TLS context for the current certificate files, or None if nodes have no certificates."""
+    if not setting("CERT"):
+        return None
+    return _load_tls_context(Path(setting("CERT")).read_bytes(), Path(setting("AUTHORITY")).read_text("ascii"), server=server)
+
+
+@functools.cache
+def _load_tls_context(pfx: bytes, authority: str, *, server: bool) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
+    with tempfile.NamedTemporaryFile("w", dir=Path(setting("CERT")).parent) as pem:
+        print(read_pkcs12(pfx), file=pem, flush=True)
+        context.load_cert_chain(pem.name)
+    context.load_verify_locations(cadata=authority)
+    context.check_hostname = not server and "any-certificate" not in BUGS
+    context.verify_mode = ssl.CERT_NONE if "any-certificate" in BUGS else ssl.CERT_REQUIRED
+    return context
+
+
+class Metrics:
+    """The node's metrics, named as OpenTelemetry's Prometheus exporter does: with the unit and ``_total``."""
 
     def __init__(self) -> None:
-        """Start with no recorded metrics."""
         self._lock = threading.Lock()
         self._values: dict[str, dict[tuple[str, str], float]] = {}
 
@@ -148,23 +163,17 @@ class Metrics:
             self._add(name, "_sum", own, value)
             self._add(name, "_count", own, 1)
 
-    def page(self) -> str:
-        """Return all metrics in the Prometheus text format."""
-        return "".join(self._lines())
-
-    def _lines(self) -> Iterator[str]:
+    def lines(self) -> Iterator[str]:
         """Yield the lines of the Prometheus metrics page."""
         now = int(time.time() * 1000)
         with self._lock:
             for instrument, values in self._values.items():
                 kind, unit, _ = INSTRUMENTS[instrument]
-                name = exported(instrument)
-                quoted = f'"{name}"' if "." in name else name
-                yield f"# TYPE {quoted} {kind}\n"
-                yield f"# UNIT {quoted} {unit}\n" if unit else ""
+                name = instrument + (f"_{unit}" if unit else "") + ("_total" if kind == "counter" else "")
+                yield f"# TYPE {name} {kind}\n"
+                yield f"# UNIT {name} {unit}\n" if unit else ""
                 for (ending, labels), value in values.items():
-                    series = f'{{"{name}{ending}",{labels}}}' if "." in name else f"{name}{ending}{{{labels}}}"
-                    yield f"{series} {value:g} {now}\n"
+                    yield f"{name}{ending}{{{labels}}} {value:g} {now}\n"
         yield "# EOF\n"
 
 
@@ -186,381 +195,264 @@ INSTRUMENTS = {
 METRICS = Metrics()
 
 
-def exported(instrument: str) -> str:
-    """Return the Prometheus metric name of an OpenTelemetry instrument, in the style that ``MESH_NAMES`` selects."""
-    kind, unit, _ = INSTRUMENTS[instrument]
-    match setting("NAMES", "otel"):
-        case "plain":
-            return instrument
-        case "dots":
-            return instrument.replace("_", ".")
-        case _:
-            pass
-    return instrument + (f"_{unit}" if unit else "") + ("_total" if kind == "counter" else "")
-
-
-@dataclass
-class Peer:
-    """What a node knows about a peer or itself. ``beat`` is the peer's incarnation and its gossip round count."""
-
-    metadata: dict[str, Any]
-    beat: list[int]
-    seen: float
-    status: str = ALIVE
-    rtt: float | None = None
-    since: float = field(default_factory=time.monotonic)
-
-
 class Gossip:
-    """This node's gossip protocol and its view of the membership.
+    """This node's view of the membership. As in MeshKit, it uses the wall clock and believes every report."""
 
-    All times come from the local monotonic clock, so other nodes' clocks do not matter.
-    """
-
-    def __init__(self, name: str, times: Times, faults: frozenset[str]) -> None:
-        """Set up gossip for the node ``name``, which knows only itself at first.
-
-        ``times`` holds the protocol's intervals, and ``faults`` the deliberate bugs to enable.
-        """
-        self.name, self.times, self.faults = name, times, faults
-        endpoint = f"{setting('HOST', '127.0.0.1')}:{setting('GOSSIP_PORT')}"
-        self.seeds = [seed for seed in setting("SEEDS").split(",") if seed not in {"", endpoint}]
+    def __init__(self) -> None:
+        endpoint = f"{HOST}:{setting('GOSSIP_PORT')}"
+        self.seeds = set(setting("SEEDS").split(",")) - {"", endpoint}
         metadata = {
             "role": "control-plane", "clusterId": "cluster-a", "region": "local", "meshVersion": "stand-in",
             "http3Support": True, "endpoint": endpoint, "metadataVersion": 1, "labels": {},
         }  # fmt: skip
-        self.peers = {name: Peer(metadata, [int(time.time() * 1000), 0], time.monotonic())}
-        self.lock = threading.Lock()
-        self.statuses = {ALIVE, SUSPECT}
+        self._peers: dict[str, Json] = {NODE: {"status": ALIVE, "lastSeen": time.time(), "metadata": metadata}}
+        self._seed_of: dict[str, str] = {}  # a seed may be another name for a known node, or for this one
+        self._rtt_ms: dict[str, float] = {}
+        self._statuses: set[str] = set()
         self._links: dict[str, http.client.HTTPConnection] = {}
-        self._count()
+        self._lock = threading.Lock()
 
-    def message(self) -> bytes:
-        """Return this node's view of all members as a JSON gossip message."""
-        now = time.monotonic()
-        with self.lock:
-            self.peers[self.name].seen = now
-            members = [
-                {"nodeId": name, "status": peer.status, "metadata": peer.metadata, "beat": peer.beat, "age": now - peer.seen}
-                for name, peer in self.peers.items()
-            ]
-        return json.dumps({"format": WIRE_FORMAT, "sender": self.name, "members": members}).encode()
+    def view(self) -> dict[str, Json]:
+        """Return a copy of what this node knows about each node."""
+        with self._lock:
+            return {name: dict(peer) for name, peer in self._peers.items()}
 
-    def take(self, message: dict[str, Any], rtt: float | None = None) -> None:
-        """Merge a received gossip message into the membership view, and record the sender's round-trip time in ms.
+    def message(self) -> Json:
+        """Return this node's view as a gossip message."""
+        return {"format": WIRE_FORMAT, "sender": NODE, "peers": self.view()}
 
-        A node counts as seen when its heartbeat has increased, whichever peer reports that.
-        """
-        if message.get("format", 1) != WIRE_FORMAT:
+    def describe(self) -> Json:
+        """Return the body of ``/control/peers``: the known nodes, starting with this one."""
+        peers = [
+            {"nodeId": name, "status": peer["status"], "lastSeen": stamp(peer["lastSeen"])}
+            | ({"rttMs": round(self._rtt_ms[name], 4)} if name in self._rtt_ms else {})
+            | {"metadata": peer["metadata"]}
+            for name, peer in sorted(self.view().items(), key=lambda item: (item[0] != NODE, item[0]))
+        ]
+        return {"schemaVersion": "v1", "generatedAt": stamp(time.time()), "localNodeId": NODE, "peers": peers}
+
+    def merge(self, message: Json) -> None:
+        """Adopt a peer's reports, even those that are older than this node's own knowledge."""
+        if message["format"] != WIRE_FORMAT:
             return
-        now = time.monotonic()
-        with self.lock:
-            for entry in message["members"]:
-                self._merge_entry(entry, now, direct=entry["nodeId"] == message["sender"])
-            if rtt is not None:
-                self.peers[message["sender"]].rtt = rtt
-        self._count()
-
-    def _merge_entry(self, entry: dict[str, Any], now: float, *, direct: bool) -> None:
-        """Merge one member's entry from a gossip message. ``direct`` is set if that member is the sender."""
-        name, own = entry["nodeId"], self.peers[self.name]
-        if name == self.name:
-            if entry["beat"][0] > own.beat[0]:  # an earlier incarnation whose clock was ahead
-                own.beat = [entry["beat"][0] + 1, 0]
-            return
-        known = self.peers.get(name)
-        if known is None:
-            self.peers[name] = Peer(entry["metadata"], entry["beat"], now - entry["age"], entry["status"])
-        elif "stale-last-seen" in self.faults:
-            known.metadata, known.status = entry["metadata"], entry["status"]
-            known.seen = now if direct else now - entry["age"]
-        elif entry["beat"] > known.beat:
-            known.since = now if entry["beat"][0] > known.beat[0] else known.since
-            known.metadata, known.beat, known.seen, known.status = entry["metadata"], entry["beat"], now, ALIVE
+        with self._lock:
+            for name, report in message["peers"].items():
+                if name == NODE:
+                    self._peers[NODE]["lastSeen"] = time.time()
+                    continue
+                revived = report["status"] == SUSPECT and self._peers.get(name, report)["status"] == LEFT  # as on real nodes
+                self._peers[name] = report | ({"status": ALIVE} if revived else {})
 
     def sweep(self) -> None:
         """Mark peers that have not been seen recently as suspect, or as left after a longer time."""
-        now = time.monotonic()
-        with self.lock:
-            for name, peer in self.peers.items():
-                if name != self.name and now - peer.seen > self.times.suspicion:
-                    peer.status = LEFT if now - peer.seen >= self.times.left else SUSPECT
-        self._count()
+        with self._lock:
+            for name, peer in self._peers.items():
+                if name != NODE and (silence := time.time() - peer["lastSeen"]) > SUSPECT_AFTER:
+                    peer["status"] = LEFT if silence >= LEFT_AFTER else SUSPECT
+        self.update_gauges()
 
-    def alive(self) -> list[str]:
-        """Return the sorted names of the live nodes. With the deliberate bug ``slow-join``, new nodes appear late."""
-        known_for = self.times.join if "slow-join" in self.faults else 0
-        now = time.monotonic()
-        with self.lock:
-            reachable = [(name, peer) for name, peer in self.peers.items() if peer.status == ALIVE]
-            return sorted(name for name, peer in reachable if name == self.name or now - peer.since >= known_for)
+    def update_gauges(self) -> None:
+        """Count the members by status. A status has a series from its first member on."""
+        with self._lock:
+            counts = Counter(peer["status"] for peer in self._peers.values())
+            self._statuses.update(counts)
+            for status in self._statuses:
+                METRICS.set(MEMBERS, counts[status], mesh_status=status.lower())
+        METRICS.set(VIEW, counts[ALIVE] - 1, mesh_status="active")
+        METRICS.set(HEALTHY, counts[ALIVE])
 
-    def _count(self) -> None:
-        """Update the gauges that count members by status."""
-        alive = len(self.alive())
-        with self.lock:
-            self.statuses |= {peer.status for peer in self.peers.values()}
-            count = {status: sum(peer.status == status for peer in self.peers.values()) for status in self.statuses}
-        for status, number in {**count, ALIVE: alive}.items():
-            METRICS.set(MEMBERS, number, mesh_status=status.lower())
-        METRICS.set(VIEW, alive - 1, mesh_status="active")
-        METRICS.set(HEALTHY, alive)
+    def run_round(self) -> None:
+        """Send one message to some seeds and live peers in turn, so that a silent peer delays the others."""
+        message = self.message()
+        alive = {
+            self._seed_of.get(name, peer["metadata"]["endpoint"])
+            for name, peer in message["peers"].items()
+            if name != NODE and peer["status"] == ALIVE
+        }
+        candidates = sorted((alive | self.seeds) - {self._seed_of.get(NODE)})
+        fanout = 1 if "stale-last-seen" in BUGS else max(3, math.ceil(1.5 * math.log2(len(message["peers"]))))
+        targets = random.sample(candidates, min(fanout, len(candidates)))
+        METRICS.observe(FANOUT, len(targets), mesh_fanout_attempted=str(len(targets)), mesh_fanout_computed=str(fanout))
+        for endpoint in targets:
+            began = time.monotonic()
+            try:
+                reply = self._exchange(endpoint, message)
+            except REQUEST_ERRORS:
+                METRICS.add(MESSAGES, mesh_direction="outbound", mesh_outcome="failure")
+                continue
+            self._rtt_ms[reply["sender"]] = rtt = (time.monotonic() - began) * 1000
+            if endpoint in self.seeds:
+                self._seed_of[reply["sender"]] = endpoint
+            self.merge(reply)
+            METRICS.observe(RTT, rtt, mesh_peer=reply["sender"])
+            METRICS.add(MESSAGES, mesh_direction="outbound", mesh_outcome="success")
+        self.update_gauges()
 
-    def targets(self) -> list[str]:
-        """Start a gossip round: increment this node's heartbeat, and return the endpoints of up to three live peers."""
-        reachable = self._reachable_endpoints()
-        with self.lock:
-            self.peers[self.name].beat[1] += 1
-        fanout = 1 if "stale-last-seen" in self.faults else 3  # spreads stale times as slowly as real nodes
-        chosen = random.sample(reachable, min(fanout, len(reachable)))
-        METRICS.observe(FANOUT, len(chosen), mesh_fanout_attempted=str(len(chosen)), mesh_fanout_computed=str(len(chosen)))
-        return chosen
-
-    def _reachable_endpoints(self) -> list[str]:
-        """Return the endpoints of the other live nodes."""
-        with self.lock:
-            alive = [name for name, peer in self.peers.items() if name != self.name and peer.status == ALIVE]
-            return [self.peers[name].metadata["endpoint"] for name in alive]
-
-    def seek(self) -> None:
-        """Gossip with a random seed node that is not known to be alive, in case it is back.
-
-        A node that has live peers does this only occasionally.
-        """
-        reachable = self._reachable_endpoints()
-        lost = [seed for seed in self.seeds if seed not in reachable]
-        if lost and (not reachable or random.random() < SEEKING):
-            self.send_gossip(random.choice(lost))
-
-    def send_gossip(self, endpoint: str) -> None:
-        """Exchange gossip with one peer over UDP (imitating HTTP/3), falling back to TCP (imitating HTTP/2)."""
-        began = time.monotonic()
-        try:
-            answer = self._by_udp(endpoint) or self._by_tcp(endpoint)
-        except (OSError, ValueError, http.client.HTTPException):
-            METRICS.add(MESSAGES, mesh_direction="outbound", mesh_outcome="failure")
-            return
-        rtt = (time.monotonic() - began) * 1000
-        self.take(answer, rtt)
-        METRICS.observe(RTT, rtt, mesh_peer=answer["sender"])
-        METRICS.add(MESSAGES, mesh_direction="outbound", mesh_outcome="success")
-
-    def _by_udp(self, endpoint: str) -> dict[str, Any] | None:
-        """Exchange gossip over UDP, and return the peer's reply, or None if UDP is unusable or there is no reply."""
-        if setting("CERT"):  # UDP is not encrypted here
-            return None
-        host, port = endpoint.split(":")
-        message = zlib.compress(self.message())
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link, contextlib.suppress(OSError, zlib.error):
-            link.settimeout(self.times.ping / 8)
-            link.connect((host, int(port)))
-            if len(message) <= LONGEST_DATAGRAM:
-                link.send(message)
-                return dict(json.loads(zlib.decompress(link.recv(65535))))
-        return None
-
-    def _by_tcp(self, endpoint: str) -> dict[str, Any]:
-        """Exchange gossip over HTTP on TCP, and return the peer's reply. Connections stay open, as in MeshKit."""
-        if "no-downgrade" in self.faults:
-            raise OSError("only HTTP/3 is accepted")
-        if (link := self._links.pop(endpoint, None)) is None:
-            context = by_tls(server=False)
-            new = http.client.HTTPConnection if context is None else partial(http.client.HTTPSConnection, context=context)
-            link = new(endpoint, timeout=self.times.ping)
-        try:
-            link.request("POST", "/mesh/gossip/v1/messages", self.message(), {"Content-Type": "application/json"})
-            answer = dict(json.loads(link.getresponse().read()))
-        except BaseException:
-            link.close()
-            raise
+    def _exchange(self, endpoint: str, message: Json) -> Json:
+        """Send a message over TCP, and return the reply. Connections stay open, as in MeshKit."""
+        link = self._links.pop(endpoint, None)
+        if link is None or select.select([link.sock], [], [], 0)[0]:  # an idle connection is readable once it was closed
+            context = tls_context(server=False)
+            link = (
+                http.client.HTTPSConnection(endpoint, timeout=TIMEOUT, context=context)
+                if context
+                else http.client.HTTPConnection(endpoint, timeout=TIMEOUT)
+            )
+        reply = post(link, "/mesh/gossip/v1/messages", message)
         self._links[endpoint] = link
-        return answer
-
-    def listen(self) -> None:
-        """Receive and answer gossip messages over UDP forever."""
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as link:
-            link.bind((setting("HOST", "127.0.0.1"), int(setting("GOSSIP_PORT"))))
-            while True:
-                with contextlib.suppress(OSError, ValueError, zlib.error):
-                    message, sender = link.recvfrom(65535)
-                    self.take(json.loads(zlib.decompress(message)))
-                    METRICS.add(MESSAGES, mesh_direction="inbound", mesh_outcome="success")
-                    link.sendto(zlib.compress(self.message()), sender)
+        return reply
 
 
 class Leadership:
-    """Leader election through the control plane's single lease, which the lease store expires by its own clock."""
+    """Leader election through one lease in the shared store.
 
-    def __init__(self, gossip: Gossip, times: Times, faults: frozenset[str]) -> None:
-        """Set up leader election for a node that knows no lease yet.
+    As in MeshKit, a node compares the lease's expiry with its own wall clock, and only once per step. It keeps its lease when
+    it is drained, and when no peer hears it.
+    """
 
-        ``times`` holds the protocol's intervals, and ``faults`` the deliberate bugs to enable.
-        """
-        self.gossip, self.name, self.times, self.faults = gossip, gossip.name, times, faults
-        self.token: dict[str, Any] | None = None
-        self.until = self.refused = self.last_heard = 0.0
+    def __init__(self, gossip: Gossip) -> None:
+        self.gossip = gossip
+        self.lease: Json | None = None
         self.changed = time.time()
-        self.drained: str | None = None
-        self.listeners: list[queue.SimpleQueue[dict[str, Any]]] = []
-        self._lock = threading.RLock()
+        self.listeners: list[queue.SimpleQueue[Json]] = []
+        self._next_step = math.inf
+        self._stepping, self._expiring = threading.Lock(), threading.Lock()
 
-    def tokens(self) -> list[dict[str, Any]]:
-        """Return the current leader lease as a list of at most one item, for the endpoint ``/control/leaders``.
+    def tokens(self) -> list[Json]:
+        """Return the lease as the last step saw it, in a list. It may have expired while a step waits for the store."""
+        # After a freeze, a real node's overdue step usually runs before it answers. Python's threads give no such order.
+        if time.monotonic() > self._next_step and "late-step-down" not in BUGS:
+            self._drop_if_expired()
+        return [lease] if (lease := self.lease) else []
 
-        The list is empty once the lease has expired, even while a request to the store is pending.
-        """
-        known = self.token
-        return [known] if known is not None and not self._over() else []
+    def run(self) -> None:
+        """Take election steps forever."""
+        while True:
+            with self._stepping:
+                self._drop_if_expired()
+                self._next_step = math.inf
+                with contextlib.suppress(*REQUEST_ERRORS):
+                    self._step()
+            pause = random.uniform(*CHECK_EVERY)
+            self._next_step = time.monotonic() + pause
+            sleep(pause)
 
-    def _over(self) -> bool:
-        """Return whether this node considers the current lease expired."""
-        mine = self.token is not None and self.token["leaderId"] == self.name
-        if mine and "no-step-down" in self.faults:
-            return False
-        return self._left() <= 0
-
-    def _left(self) -> float:
-        """Return the seconds until the leader lease expires, according to the lease store.
-
-        With the deliberate bug ``local-clock``, the node's own clock is used instead.
-        """
-        if "local-clock" in self.faults and self.token is not None:
-            return datetime.fromisoformat(self.token["expiresAt"]).timestamp() - time.time()
-        return self.until - time.monotonic()
-
-    def check_lease(self) -> None:
-        """Perform one election step: acquire, renew or release the lease, or fetch its current holder."""
-        with self._lock:
-            if self.token is not None and self._over():
-                if "late-writes" in self.faults and self.token["leaderId"] == self.name:
-                    self._write_for(LATE_WRITES_S)
-                self._publish_event(EXPIRED, "lease expired")
-                self.token = None
-            alone = self.gossip.alive() == [self.name] and len(self.gossip.peers) > 1 and "deaf-leader" not in self.faults
-            if not alone:
-                self.last_heard = time.monotonic()
-            elif self.token is not None and time.monotonic() - self.last_heard < UNHEARD_GRACE_S:
-                alone = False
-            may_lead = self.drained is None and not alone
-            if self.token is None:
-                if may_lead and time.monotonic() - self.refused >= self.times.backoff:
-                    self._ask("acquire")
-                else:
-                    self._ask("get")
-            elif self.token["leaderId"] != self.name:
-                if self.token["leaderId"] not in self.gossip.alive():
-                    METRICS.add(SPLIT, mesh_leader=self.token["leaderId"], mesh_scope=SCOPE)
-                self._ask("get")
-            elif not may_lead and (self.drained is not None or "no-step-down" not in self.faults):
-                self.give_back("not heard by anybody" if alone else "drained")
-            elif self._left() <= self.times.renew_at:
-                self._ask("renew")
-            else:
-                self._ask("write")
-
-    def _write_for(self, seconds: float) -> None:
-        """Write to the fenced test store again and again, without checking the lease."""
-        ends = time.monotonic() + seconds
-        for _ in range(2):
-            self._ask("write")
-        while time.monotonic() < ends:
-            self._ask("write")
-
-    def give_back(self, reason: str) -> None:
-        """Release the lease if this node is the leader, so that the next leader need not wait for it to expire."""
-        with self._lock:
-            if self.token is not None and self.token["leaderId"] == self.name and "drain-ignored" not in self.faults:
-                self._ask("release")
-                self._publish_event(STEPPED_DOWN, reason)
-                self.token = None
-
-    def _ask(self, action: str) -> None:
-        """Send a lease action to the store, and update this node's state from the response.
-
-        If the store is unreachable, the known lease stays valid until it expires.
-        """
-        began, lease_request = time.monotonic(), {"scope": SCOPE, "leaderId": self.name, "lasting": self.times.lease}
-        if "local-clock" in self.faults:
-            lease_request["now"] = time.time()
-        if action == "write" and self.token is not None:
-            lease_request["fenceToken"] = self.token["fenceToken"]
-        elif "repeated-token" in self.faults:
-            lease_request["fenceToken"] = 7
-        try:
-            with contextlib.closing(http.client.HTTPConnection(setting("LEASES"), timeout=self.times.ping)) as link:
-                link.request("POST", f"/{action}", json.dumps(lease_request))
-                lease = json.loads(link.getresponse().read())
-        except (OSError, ValueError, http.client.HTTPException) as error:
-            print(f"the store of the leases does not answer: {error or type(error).__name__}", flush=True)
-            return
-        if action not in {"release", "write"}:
-            self._learn(lease, action, began)
-
-    def _learn(self, lease: dict[str, Any], action: str, began: float) -> None:
-        """Update this node's state from a lease that the store returned, and publish any leadership change.
-
-        ``began`` is the monotonic time at which the request started.
-        """
-        known, left = self.token, lease.pop("left", 0.0)
-        mine = lease.get("leaderId") == self.name
-        if known is not None and known["leaderId"] == self.name and not mine:
-            if "no-step-down" in self.faults:
+    def _drop_if_expired(self) -> None:
+        with self._expiring:
+            lease = self.lease
+            if lease is None or seconds_left(lease) > 0:
                 return
-            self._publish_event(LOST, "lease revoked")
-        if action == "acquire" and not mine:
-            self.refused = began
-        self.token, self.until = (lease, began + left) if left > 0 else (None, 0.0)
-        if self.token is None or self.token == known:
+            if is_mine(lease) and BUGS & {"ignores-expiry", "no-step-down"}:
+                return
+            if is_mine(lease) and "late-step-down" in BUGS:
+                sleep(0.6 * SECOND)
+            self._change(None, EXPIRED, "lease expired")
+        if is_mine(lease) and "late-writes" in BUGS:
+            for _ in range(5):
+                write(lease)
+
+    def _step(self) -> None:
+        """Acquire the lease if none is known, renew this node's own in time, or else look up its holder."""
+        known, began = self.lease, time.monotonic()
+        if known is None:
+            granted, lease = ask_store("acquire")
+            if granted:
+                self._change(lease, ELECTED, "acquired")
+                METRICS.observe(ELECTION, (time.monotonic() - began) * 1000, mesh_scope=SCOPE, mesh_scope_kind="global")
+                return
+        elif not is_mine(known):
+            if self.gossip.view().get(known["leaderId"], {}).get("status") != ALIVE:  # also before the first gossip round
+                METRICS.add(SPLIT, mesh_leader=known["leaderId"], mesh_scope=SCOPE)
+            _, lease = ask_store("get")
+        elif seconds_left(known) > RENEW_AT:
             return
-        self.changed = time.time()
-        if mine and action == "acquire":
-            self._publish_event(ELECTED, "acquired")
-            METRICS.observe(ELECTION, (time.monotonic() - began) * 1000, mesh_scope=SCOPE, mesh_scope_kind="global")
         else:
-            self._publish_event(RENEWED, "lease renewed") if mine else self._publish_event(OBSERVED, "observed incumbent")
+            granted, lease = ask_store("renew", known)
+            if granted:
+                self._change(lease, RENEWED, "lease renewed")
+            if granted or "no-step-down" in BUGS:
+                return
+            self._change(None, LOST, "renewal rejected")
+        if lease != self.lease:
+            self._change(lease, OBSERVED, "observed incumbent" if lease else "observed release")
 
-    def _publish_event(self, kind: int, reason: str) -> None:
-        """Publish a leadership event to the listeners, and count and log it unless it is only an observation."""
-        assert self.token is not None
-        leader = self.token["leaderId"]
+    def stop(self) -> None:
+        """End the election steps, and release this node's lease so that the next leader need not wait for its expiry."""
+        self._stepping.acquire()
+        if (lease := self.lease) and is_mine(lease) and "drain-ignored" not in BUGS:
+            self._change(None, STEPPED_DOWN, "shutdown")
+            with contextlib.suppress(*REQUEST_ERRORS):
+                ask_store("release", lease)
+
+    def _change(self, new: Json | None, kind: int, reason: str) -> None:
+        """Replace the known lease and publish the event. Count and log it, unless it is only an observation."""
+        lease, self.lease, self.changed = new or self.lease or {}, new, time.time()
         if kind != OBSERVED:
-            labels = {"mesh_leader": leader, "mesh_scope": SCOPE, "mesh_scope_kind": "global"}
+            labels = {"mesh_leader": lease["leaderId"], "mesh_scope": SCOPE, "mesh_scope_kind": "global"}
             METRICS.add(CHANGES, **labels, mesh_transition=TRANSITIONS[kind])
-            print(f"{TRANSITIONS[kind]}: {leader} with fence token {self.token['fenceToken']} ({reason})", flush=True)
+            print(f"{TRANSITIONS[kind]}: {lease['leaderId']} with fence token {lease['fenceToken']} ({reason})", flush=True)
         for listener in self.listeners:
-            listener.put(self.event(kind, reason))
-
-    def event(self, kind: int, reason: str) -> dict[str, Any]:
-        """Build a leadership event for the event stream from the current lease."""
-        known = self.token or {}
-        correlation = str(uuid.UUID(int=0) if kind in {SNAPSHOT, OBSERVED} else uuid.uuid4())
-        return {
-            "eventKind": kind, "scope": SCOPE, "leaderId": known.get("leaderId"), "token": self.token, "reason": reason,
-            "correlationId": correlation, "occurredAt": stamp(time.time()),
-        }  # fmt: skip
+            listener.put(event(kind, lease, reason))
 
 
-class Answers(BaseHTTPRequestHandler):
+def is_mine(lease: Json) -> bool:
+    return bool(lease["leaderId"] == NODE)
+
+
+def seconds_left(lease: Json) -> float:
+    """Return the time until a lease expires, by this node's wall clock."""
+    return datetime.fromisoformat(lease["expiresAt"]).timestamp() - time.time()
+
+
+def event(kind: int, lease: Json, reason: str) -> Json:
+    """Build an entry of the stream of leadership events."""
+    correlation = str(uuid.UUID(int=0) if kind in {SNAPSHOT, OBSERVED} else uuid.uuid4())
+    return {
+        "eventKind": kind, "scope": SCOPE, "leaderId": lease["leaderId"], "token": lease, "reason": reason,
+        "correlationId": correlation, "occurredAt": stamp(time.time()),
+    }  # fmt: skip
+
+
+def ask_store(action: str, held: Json | None = None) -> tuple[bool, Json | None]:
+    """Return whether the store granted an action, and its current lease. Logs and raises one of ``REQUEST_ERRORS``."""
+    request = {"scope": SCOPE, "leaderId": NODE, "fenceToken": held and held["fenceToken"], "seconds": LEASE, "bugs": [*BUGS]}
+    try:
+        with contextlib.closing(http.client.HTTPConnection(setting("LEASES"), timeout=TIMEOUT)) as link:
+            reply = post(link, f"/{action}", request)
+    except REQUEST_ERRORS as error:
+        print(f"the lease store does not answer: {error!r}", flush=True)
+        raise
+    return reply["granted"], reply["lease"]
+
+
+def write(lease: Json) -> None:
+    """Write to the fenced test store with a lease's token."""
+    with contextlib.suppress(*REQUEST_ERRORS):
+        ask_store("write", lease)
+
+
+class Handler(BaseHTTPRequestHandler):
     """The HTTP handler for the node's gossip, control and metrics ports."""
 
     protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
     gossip: Gossip
     leadership: Leadership
+    drain: Json
 
     def do_GET(self) -> None:  # name required by http.server
         """Serve the metrics and the read-only endpoints of the control API."""
-        path, _, query = self.path.removeprefix("/omnirelay").partition("?")
-        leadership = self.leadership
+        path, _, query = self.path.partition("?")
         match path:
-            case "/metrics":
-                self._respond(METRICS.page().encode(), "text/plain; charset=utf-8; version=0.0.4")
+            case "/omnirelay/metrics":
+                self._respond("".join(METRICS.lines()).encode(), "text/plain; charset=utf-8; version=0.0.4")
             case "/control/leaders":
-                tokens = leadership.tokens() if query in {"", f"scope={SCOPE}"} else []
-                self._respond({"generatedAt": stamp(leadership.changed), "tokens": tokens})
-            case "/control/peers":
-                self._respond(self._peers())
+                tokens = self.leadership.tokens() if query in {"", f"scope={SCOPE}"} else []
+                self._respond({"generatedAt": stamp(self.leadership.changed), "tokens": tokens})
+            case "/control/peers" | "/omnirelay/control/peers":
+                self._respond(self.gossip.describe())
             case "/control/upgrade":
-                self._respond(self._upgrade())
+                self._respond(self.drain)
             case "/control/events/leadership":
                 self._stream()
             case _:
@@ -569,45 +461,28 @@ class Answers(BaseHTTPRequestHandler):
     def do_POST(self) -> None:  # name required by http.server
         """Handle gossip messages, and drain and resume requests."""
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        leadership = self.leadership
-        match self.path.removeprefix("/omnirelay"):
+        match self.path:
             case "/mesh/gossip/v1/messages":
-                self.gossip.take(json.loads(body))
+                self.gossip.merge(json.loads(body))
+                self.gossip.update_gauges()
                 METRICS.add(MESSAGES, mesh_direction="inbound", mesh_outcome="success")
                 self._respond(self.gossip.message())
+            case "/control/upgrade/drain" if self.headers.get_content_type() != "application/json":
+                self._respond(b"", status=500)
             case "/control/upgrade/drain":
-                leadership.drained = (json.loads(body or b"{}") or {}).get("reason") or ""
-                leadership.check_lease()
-                self._respond(self._upgrade())
+                Handler.drain = drain_state(2, json.loads(body or b"{}").get("reason"))
+                self._respond(self.drain)
             case "/control/upgrade/resume":
-                leadership.drained = None
-                self._respond(self._upgrade())
+                Handler.drain = drain_state(0)
+                self._respond(self.drain)
             case _:
                 self._respond({"title": "Not Found", "status": 404}, status=404)
 
-    def _peers(self) -> dict[str, Any]:
-        """Return the body of ``/control/peers``: the known nodes, starting with this one."""
-        now, wall, gossip = time.monotonic(), time.time(), self.gossip
-        with gossip.lock:
-            peers = [
-                {"nodeId": name, "status": peer.status, "lastSeen": stamp(wall - now + peer.seen)}
-                | ({} if peer.rtt is None else {"rttMs": round(peer.rtt, 4)})
-                | {"metadata": peer.metadata}
-                for name, peer in sorted(gossip.peers.items(), key=lambda one: (one[0] != gossip.name, one[0]))
-            ]
-        return {"schemaVersion": "v1", "generatedAt": stamp(wall), "localNodeId": gossip.name, "peers": peers}
-
-    def _upgrade(self) -> dict[str, Any]:
-        """Return the body of ``/control/upgrade``, which shows whether the node is drained."""
-        reason = self.leadership.drained
-        why = {"reason": reason} if reason else {}
-        return {"state": 0 if reason is None else 2, **why, "updatedAt": stamp(time.time()), "participants": []}
-
     def _stream(self) -> None:
         """Stream leadership events as server-sent events until the client disconnects."""
-        events: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()
-        if self.leadership.tokens():
-            events.put(self.leadership.event(SNAPSHOT, "snapshot"))
+        events: queue.SimpleQueue[Json] = queue.SimpleQueue()
+        for lease in self.leadership.tokens():
+            events.put(event(SNAPSHOT, lease, "snapshot"))
         self.leadership.listeners.append(events)
         self.send_response(200)
         self.send_header("Content-Type", "text/event-stream")
@@ -632,60 +507,68 @@ class Answers(BaseHTTPRequestHandler):
         """Suppress the request log, which would be too large."""
 
 
-class GossipServer(ThreadingHTTPServer):
-    """The HTTP server for gossip, which uses TLS if nodes have certificates.
+def drain_state(state: int, reason: str | None = None) -> Json:
+    """Return the body of ``/control/upgrade``. ``state`` is 0 for an active node, and 2 for a drained one."""
+    return {"state": state, **({"reason": reason} if reason else {}), "updatedAt": stamp(time.time()), "participants": []}
 
-    Each handshake runs in its connection's own thread, so that it blocks no other connection.
-    """
 
-    def finish_request(self, request: Any, client_address: Any) -> None:
-        """Handle one connection, wrapping it in TLS if nodes have certificates."""
-        context = by_tls(server=True)
-        with contextlib.nullcontext(request) if context is None else context.wrap_socket(request, server_side=True) as link:
-            super().finish_request(link, client_address)
+class Server(socketserver.ThreadingTCPServer):
+    """A server with one thread per connection."""
+
+    allow_reuse_address = daemon_threads = True
+    request_queue_size = 128  # connections pile up while the node is frozen
 
     def handle_error(self, _request: Any, client_address: Any) -> None:
         """Print one line about a rejected or broken connection, instead of a traceback."""
-        print(f"the connection of {client_address} was refused or broke: {sys.exc_info()[1]}", flush=True)
+        print(f"the connection of {client_address} was rejected or broke: {sys.exc_info()[1]!r}", flush=True)
 
 
-def repeat(work: Callable[[], object], every: float, ended: threading.Event, spread: float = 0.0) -> None:
-    """Call ``work`` at intervals of ``every`` seconds plus up to ``spread`` of jitter, until ``ended`` is set."""
-    while not ended.wait(every + random.uniform(0, spread)):
+class GossipServer(Server):
+    """The server for gossip, which uses TLS if nodes have certificates."""
+
+    def finish_request(self, request: Any, client_address: Any) -> None:
+        """Handle one connection. The handshake runs in its thread, so that it blocks no other connection."""
+        context = tls_context(server=True)
+        with context.wrap_socket(request, server_side=True) if context else request as link:
+            super().finish_request(link, client_address)
+
+
+def repeat(work: Callable[[], object], pause: float) -> None:
+    """Call ``work`` forever, with a pause before each call, including the first."""
+    while True:
+        sleep(pause)
         work()
 
 
 def main() -> None:
     """Run the node until it receives SIGTERM, and then release the lease."""
-    faults, times = frozenset(filter(None, setting("FAULTS").split(","))), Times()
-    if unknown := faults - set(FAULTS):
-        sys.exit(f"MESH_FAULTS has {', '.join(sorted(unknown))}; it knows {', '.join(FAULTS)}")
-    gossip = Gossip(setting("NODE"), times, faults)
-    leadership = Leadership(gossip, times, faults)
-    Answers.gossip, Answers.leadership = gossip, leadership
-    for port, kind in (
-        ("GOSSIP_PORT", GossipServer),
-        ("CONTROL_PORT", ThreadingHTTPServer),
-        ("METRICS_PORT", ThreadingHTTPServer),
-    ):
-        server = kind((setting("HTTP_HOST", setting("HOST", "127.0.0.1")), int(setting(port))), Answers)
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-    threading.Thread(target=gossip.listen, daemon=True).start()
-    ended = threading.Event()
-    signal.signal(signal.SIGTERM, lambda *_: ended.set())
-    tellers = ThreadPoolExecutor(8)
+    if unknown := BUGS.difference(KNOWN_BUGS):
+        sys.exit(f"unknown regression or fault {', '.join(map(repr, sorted(unknown)))}: choose from {', '.join(KNOWN_BUGS)}")
+    try:
+        tls_context(server=True)
+    except (OSError, ValueError) as error:
+        sys.exit(f"cannot load the certificate {setting('CERT')}: {error}")
+    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
+    Handler.gossip = gossip = Gossip()
+    Handler.leadership = leadership = Leadership(gossip)
+    Handler.drain = drain_state(0)
 
-    def round_of_gossip() -> None:
-        """Send this node's view of the membership to a few random live peers, in background threads."""
-        for endpoint in gossip.targets():
-            tellers.submit(gossip.send_gossip, endpoint)
+    def write_if_leader() -> None:
+        for lease in filter(is_mine, leadership.tokens()):
+            write(lease)
 
-    for seed in gossip.seeds:
-        tellers.submit(gossip.send_gossip, seed)
-    for work, every in ((round_of_gossip, times.gossip), (gossip.seek, times.gossip), (gossip.sweep, times.suspicion)):
-        threading.Thread(target=repeat, args=(work, every, ended), daemon=True).start()
-    repeat(leadership.check_lease, times.check_every, ended, spread=0.1 / times.faster)
-    leadership.give_back("shutdown")
+    tasks: list[Callable[[], None]] = [
+        leadership.run,
+        lambda: repeat(gossip.run_round, GOSSIP_EVERY),
+        lambda: repeat(gossip.sweep, SUSPECT_AFTER),
+        lambda: repeat(write_if_leader, SECOND),
+    ]
+    for port, kind in (("GOSSIP_PORT", GossipServer), ("CONTROL_PORT", Server), ("METRICS_PORT", Server)):
+        tasks.append(kind((setting("HTTP_HOST", HOST), int(setting(port))), Handler).serve_forever)
+    for task in tasks:
+        threading.Thread(target=task, daemon=True).start()
+    signal.sigwait({signal.SIGTERM})
+    leadership.stop()
     os._exit(0)
 
 

@@ -5,4 +5,4 @@ extends: stand-in.yaml
 name: meshkit-stand-in-network
 class: stand-in-network
 network: isolated
-remove: [clock, certificates, env.MESH_CERT, env.MESH_KEY, env.MESH_AUTHORITY]
+remove: [clock, certificates, env.MESH_CERT, env.MESH_AUTHORITY]

@@ -1,7 +1,7 @@
 # Five local Python stand-ins for MeshKit nodes, and their lease store. Does not require .NET.
 #   meshkit-chaos run
-#   meshkit-chaos run --var faults=stale-last-seen     # enable a simulated bug: see the list in meshkit_stand_in.py
-#   meshkit-chaos run --var lease=8 --var renew_at=3   # MeshKit's defaults: replacing a crashed leader takes up to 9 s
+#   meshkit-chaos run --var regression=late-step-down   # enable a deliberate bug: see the list in meshkit_stand_in.py
+#   meshkit-chaos run --var lease=3.5                   # a shorter lease, with which a failover takes less than 5 s
 version: 1
 extends: meshkit-base.yaml
 name: meshkit-stand-in
@@ -11,9 +11,9 @@ clock: wall # gives each node its own clock, if libfaketime is installed
 
 vars:
   python: python3
-  faults: ""
-  names: otel                         # metric naming style: see the Metrics class in meshkit_stand_in.py
-  lease: "3.5"                        # lease duration, in seconds; with 4, a failover can be too close to 5 s to decide
+  regression: ""                      # one deliberate bug
+  faults: ""                          # several, separated by commas
+  lease: "8"                          # lease duration, in seconds
   renew_at: "3"                       # renew the lease when this many seconds are left
 
 members: {count: 5, name: "node-${index}"}
@@ -27,14 +27,13 @@ env:
   MESH_CONTROL_PORT: ${member.port.control}
   MESH_METRICS_PORT: ${member.port.metrics}
   MESH_SEEDS: ${joined.seeds}
-  MESH_CERT: ${certificate.cert}
-  MESH_KEY: ${certificate.key}
+  MESH_CERT: ${certificate.pfx}
   MESH_AUTHORITY: ${certificate.authority}
   MESH_LEASES: ${dependency.leases.host}:${dependency.leases.port.main}
   MESH_LEASE: ${var.lease}
   MESH_RENEW_AT: ${var.renew_at}
   MESH_FAULTS: ${var.faults}
-  MESH_NAMES: ${var.names}
+  MESH_REGRESSION: ${var.regression}
 joined:
   seeds: {item: "${member.host}:${member.port.gossip}"}
 
