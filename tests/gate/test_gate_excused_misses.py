@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
+import json
 import shlex
+import sqlite3
+from contextlib import closing
 from itertools import pairwise
+from pathlib import Path
 from typing import Any, Final
 
 import pytest
 from gate_builders import COMMIT_POLICY, NOW, SECOND, SUBJECT, make_history, make_overrides, make_policy, make_result, make_run
+from gate_repository import commit_all, init_repository, run_gate_check
+from in_process_cli import command, write_scenario_files
 from msgspec import structs
+from virtual_runs import scenario_file_text, scenario_text
 
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunDetails
+from meshkit_chaos.json_codec import encode
 
 POLICY: Final = COMMIT_POLICY.decode()
 OBJECTIVE: Final = "converge-one-leader"
@@ -71,6 +79,25 @@ def test_a_lucky_pass_does_not_clear_a_miss(story: str, repeat: str) -> None:
     words = shlex.split(item.commands[0])
     options = dict(pairwise(words))
     assert (options["--offset"], options.get("--repeat", "")) == ("3s", repeat)
+
+
+@pytest.mark.parametrize("spread", ["", "spread: 2s"])
+def test_the_suggested_command_opens_the_gate(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, spread: str) -> None:
+    """The window is the scenario's or the nightly run's. A simulation is never busy, so the index gets the excuse by hand."""
+    init_repository(tmp_path, monkeypatch)
+    write_scenario_files(Path(), scenario_file_text(scenario_text(more=spread)))
+    commit = commit_all("a build")
+    labels = (f"--subject=commit={commit}", "--subject=branch=main", "--subject=trigger=nightly")
+    for seed in ("1", "2"):
+        assert command("run", "--spread=5s", "--seed", seed, "--out", f"results/{seed}", *labels).code == 0
+        assert command("history", "import", f"results/{seed}").code == 0
+    with closing(sqlite3.connect("chaos-history/index.sqlite")) as index, index:
+        details = encode(RunDetails(busy=True, excused=(OBJECTIVE,))).decode()
+        index.execute("UPDATE run_details SET details = ? WHERE rowid = 1", [details])
+    (item,) = json.loads(run_gate_check("--policy-ref", "main", "--format", "json", subject=commit).out)["items"]
+    assert command(*shlex.split(item["commands"][0])[1:], "--out", "results/3").code == 0
+    assert command("history", "import", "results/3").code == 0
+    assert run_gate_check("--policy-ref", "main", subject=commit).code == 0
 
 
 def test_a_pass_in_another_cluster_does_not_clear_a_miss() -> None:

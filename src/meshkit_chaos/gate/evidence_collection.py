@@ -24,6 +24,7 @@ from meshkit_chaos.gate.scenario_label_changes import LaterLabels, missing_on_tr
 from meshkit_chaos.gate.scenario_selection import counts_as_exercise, explicit_scenarios, is_simulated_result, select_scenarios
 from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
 from meshkit_chaos.gate.tolerated_failures import with_required_tolerance
+from meshkit_chaos.gate.uncleared_misses import with_repeated_windows
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, restrict_to_cluster
 from meshkit_chaos.history.scenario_renames import related_ids
@@ -176,7 +177,7 @@ def gather_evidence(
     found, sharing = _load_build_results(
         reader, policy, subject, by_commit=by_commit, failing=failing, scenarios=scenarios, now=now
     )
-    found = tuple(with_required_tolerance(one, files, renamed.get(one.scenario, ())) for one in found)
+    found = tuple(with_required_tolerance(one, files, renamed.get(one.scenario, ())) for one in with_repeated_windows(found))
     tested = _group_by_scenario(one for one in found if one.counts)
     against = find_attributed_failures(subject, policy.match, found=found, pruned=all_pruned, failing=failing, names=names)
     failed = {one.scenario for one in (*failing, *pruned)}

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 
+from msgspec import structs
+
 from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.judge.excused_misses import Attempt, uncleared_misses
 
@@ -42,6 +44,25 @@ def find_uncleared_misses(results: Sequence[PastScenario], objective: str, weake
     for (result, run), attempt in zip(reversed(runs), reversed(attempts), strict=True):
         if attempt.excused and attempt.offset in needed:
             yield UnclearedMiss(result, run, objective, needed[attempt.offset])
+
+
+def with_repeated_windows(results: Sequence[PastScenario]) -> tuple[PastScenario, ...]:
+    """Give each of a build's runs at a fixed offset the injection window of an undecided run that chose the same offset.
+
+    A fixed offset is less strict than a random one, because the user could choose an easy one. This offset was not chosen.
+    """
+    windows = {
+        (result.scenario, run.moment): run.spread
+        for result in results
+        for run in result.runs
+        if run.spread and (run.verdict == "inconclusive" or excused_objectives(run))
+    }
+
+    def complete(result: PastScenario) -> PastScenario:
+        runs = (structs.replace(run, spread=run.spread or windows.get((result.scenario, run.moment))) for run in result.runs)
+        return structs.replace(result, runs=tuple(runs))
+
+    return tuple(map(complete, results) if windows else results)
 
 
 def _verdict_of(run: PastRun, objective: str) -> str:
