@@ -153,6 +153,17 @@ def test_an_undecided_objective_that_is_not_required_does_not_block() -> None:
     assert exit_code(policy, staged("inconclusive")) == exit_code(policy, staged("fail")) == 0
 
 
+@pytest.mark.parametrize(("edit", "expected"), [("", 0), ("rejoin: 100ms", 2)])
+def test_an_undecided_result_must_have_tested_the_build(edit: str, expected: int) -> None:
+    """Its required objectives count as passed, so a run with uncommitted settings is rejected like a pass."""
+    policy = POLICY.replace("]}", "], objectives: [always-one-at-most]}")
+    commit = commit_files(policy, "{converge: one-leader, within: 1500ms}", HELD)
+    Path("lab.yaml").write_text(ENVIRONMENT.replace("rejoin: 200ms", edit or "rejoin: 200ms"), encoding="utf-8")
+    assert command("run", "--out", "results/1", "--subject", f"commit={commit}").code == 2
+    assert command("history", "import", "results/1").code == 0
+    assert run_gate_check("--policy-ref", "main", subject=commit).code == expected
+
+
 ONLY_SLOW = POLICY.replace("]}", "], objectives: [converge-one-leader]}")
 SHADOW = ONLY_SLOW + '  - {id: rest, scenarios: ["*"], mode: shadow}\n'
 

@@ -27,6 +27,7 @@ from meshkit_chaos.gate.hidden_failure_detection import AttributedFailure
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
+from meshkit_chaos.gate.scenario_selection import has_verdict
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.project.settings import PROJECT_FILE
@@ -59,7 +60,7 @@ def check_run_settings(evidence: Evidence, policy: Policy, sources: ScenarioSour
                         name
                     )
                 continue
-            dropped = tuple(one for one in results if one.verdict in ("pass", "fail") and settings_key(one) == key)
+            dropped = tuple(one for one in results if has_verdict(one) and settings_key(one) == key)
             if dropped and (source := run.source_of_settings(sources)):
                 detail = f", which differ from this build's {run.own.path} in: {format_list(run.changed)}"
                 evidence = disown_results(evidence, name, dropped, used=f"the settings in {source}", detail=detail)
@@ -88,7 +89,7 @@ def _without_uncommitted_edits(evidence: Evidence, policy: Policy, sources: Scen
         return run is None or not (run.needs_edit or run.source_of_settings(sources))  # the caller names that source
 
     for name, results in evidence.tested.items():
-        for result in [one for one in reversed(results) if one.verdict in ("pass", "fail") and is_edited(one)]:
+        for result in [one for one in reversed(results) if has_verdict(one) and is_edited(one)]:
             evidence = disown_results(evidence, name, (result,), used=result.context.describe_edits())
     passes = ((name, one) for name, results in evidence.tested.items() for one in results if one.verdict == "pass")
     if names := format_list(dict.fromkeys(name for name, one in passes if one.context.uncommitted)):
@@ -104,7 +105,7 @@ def _without_other_checkouts(evidence: Evidence, sources: ScenarioSources, *, ig
     ``env up`` deployed it.
     """
     for name, results in evidence.tested.items():
-        for result in (one for one in results if one.context.checkout and one.verdict in ("pass", "fail")):
+        for result in (one for one in results if one.context.checkout and has_verdict(one)):
             changed = sources.changed_files(result.context.tree, result.context.checkout)
             if result.context.outdated if changed is None else any(Path(path).name not in ignored for path in changed):
                 used = f"binaries or files of commit {result.context.checkout[:12]}"
@@ -120,7 +121,7 @@ def disown_results(
     A failure still blocks, but an override of it must not stand in for a run of the build itself.
     """
     failures = tuple(AttributedFailure(result=one, why=f"it failed with {used}") for one in dropped if one.verdict == "fail")
-    passes = {one.invocation for one in dropped if one.verdict == "pass"}
+    passes = {one.invocation for one in dropped if one.verdict != "fail"}
     which = "a passing run does not count" if passes else "a failed run does not count as this build's own"
     tested = evidence.tested | {name: tuple(one for one in evidence.tested.get(name, ()) if one not in dropped)}
     trail = sorted(_unique_by_invocation((*dropped, *evidence.trail.get(name, ()))), key=lambda one: one.at, reverse=True)

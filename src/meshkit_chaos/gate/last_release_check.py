@@ -25,9 +25,9 @@ class OldVersion(Struct, frozen=True):
 
 
 def without_outdated_upgrades(evidence: Evidence, sources: ScenarioSources) -> Evidence:
-    """Remove the passes whose old version is not the last release, because a tag has since been added, moved or deleted."""
+    """Remove the results, other than failures, whose old version is no longer the last release because the tags changed."""
     for name, results in evidence.tested.items():
-        for result in (one for one in results if one.verdict == "pass" and any("upgrade" in run.faults for run in one.runs)):
+        for result in (one for one in results if one.verdict != "fail" and any("upgrade" in run.faults for run in one.runs)):
             if (record := sources.recorded(result.invocation)) is None or result.scenario not in record.release_trees:
                 continue
             pattern = settings_of(record.environments[result.scenario], "old").release

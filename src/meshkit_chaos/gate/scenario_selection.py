@@ -87,6 +87,11 @@ def is_simulated_result(result: PastScenario) -> bool:
     return bool(flags) and (any(flags) if result.verdict == "pass" else all(flags))
 
 
+def has_verdict(result: PastScenario) -> bool:
+    """Return whether a result failed or may count as a pass, which needs only the objectives that a requirement lists."""
+    return result.verdict in ("pass", "fail") or "pass" in result.objectives.values()
+
+
 def counts_as_exercise(policy: Policy, result: PastScenario) -> bool:
     """Return whether a result shows that the code modules its scenario covers were tested with a fault.
 

@@ -20,6 +20,7 @@ from meshkit_chaos.gate.experiment_failures import (
 from meshkit_chaos.gate.last_release_check import OldVersion, compare_with_release
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.scenario_selection import has_verdict
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.plan.upgrade_steps import has_upgrade
@@ -48,7 +49,7 @@ def check_upgrade_versions(evidence: Evidence, policy: Policy, sources: Scenario
     """
     for name, results in evidence.tested.items() if policy.match == "commit" else ():
         groups: dict[object, list[PastScenario]] = {}
-        for result in (one for one in results if one.runs and one.verdict in ("pass", "fail")):
+        for result in (one for one in results if one.runs and has_verdict(one)):
             # The same path may hold another old version in each run, and a failed upgrade may not have taken effect.
             may_upgrade = result.verdict == "fail" or any("upgrade" in run.faults for run in result.runs)
             key = result.invocation if may_upgrade else (settings_key(result), frozenset(_deployed_digests(result).items()))
