@@ -111,8 +111,13 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "lab/test_lab_examples.py::test_without_pre_vote_healing_changes_the_leader": 0,
     "lab/test_lab_http3.py::test_http3_falls_back_while_udp_is_blocked": 0,
     "lab/test_lab_lease.py::test_spread_injections_find_what_a_fixed_offset_misses": 0,
-    "lab/test_lab_meshkit.py::test_enabled_bug_is_detected": ("leader-stopped-drain-ignored",),
-    "lab/test_lab_meshkit.py::test_stand_in_without_bugs_passes_every_scenario": ("leader-frozen", "mesh-split"),
+    "lab/test_lab_meshkit.py::test_bug_fails_a_blocking_objective": ("late-step-down",),
+    "lab/test_lab_meshkit.py::test_healthy_stand_in_meets_its_blocking_objectives": (
+        "leader-frozen",
+        "clock-behind",
+        "upgrade",
+        "mesh-split",
+    ),
     "lab/test_lab_meshkit_nightly.py::test_failure_blocks_releases_until_it_is_fixed": 0,
     "lab/test_lab_network.py::test_two_concurrent_networks_do_not_interfere": 0,
     "lab/test_lab_packs.py::test_the_gate_opens_for_the_healthy_system_and_closes_for_a_broken_one": (

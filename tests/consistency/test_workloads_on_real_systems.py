@@ -104,9 +104,11 @@ def test_only_serializable_reads_of_etcd_are_stale(sandbox, serializable, verdic
     ids=["two-leaders", "repeated-token", "late-writes", "healthy-fencing", "healthy"],
 )
 def test_stand_in_fails_only_with_a_bug(sandbox, bug, file, scenario, objective, _run):  # only repeats the test
-    """Each bug fails its invariant, and without one every finding passes."""
+    """Each bug fails its invariant, and without one every finding that counts passes."""
     findings = run(sandbox, write_pack(sandbox, "meshkit") / f"chaos-scenarios{file}.yaml", scenario, "--var", f"faults={bug}")
-    not_passed = {name: one["sentence"] for name, one in findings.items() if one["verdict"] != "pass"}
+    not_passed = {
+        name: one["sentence"] for name, one in findings.items() if one["verdict"] != "pass" and not one["informational"]
+    }
     assert findings[objective]["verdict"] == "fail" if bug else not_passed == {}, not_passed
 
 

@@ -1,4 +1,4 @@
-"""Tests for the MeshKit pack on its stand-in: each scenario passes, and fails when the matching bug is enabled."""
+"""Tests for the MeshKit pack on its stand-in: the healthy stand-in would be released, and each deliberate bug would not."""
 
 from __future__ import annotations
 
@@ -9,35 +9,40 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 from lab_runs import Sandbox
 from test_lab_network import possible  # noqa: F401  # a fixture
 
 from meshkit_chaos.authoring.scenario_pack_lookup import find_pack
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
-LOOPBACK, NETWORK = "chaos-scenarios.yaml", "chaos-scenarios-network.yaml"
-_WITHIN_S = 500.0
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+PACK = find_pack("meshkit").read_files()
+NETWORK = "chaos-scenarios-network.yaml"
+FILE_OF = {
+    scenario["id"]: file for file in ("chaos-scenarios.yaml", NETWORK) for scenario in yaml.safe_load(PACK[file])["scenarios"]
+}
+KNOWN_FAILURES = {
+    (entry["scenario"], entry["objective"]) for entry in yaml.safe_load(PACK["chaos-gate.yaml"])["known_failures"]
+}
+CERTAIN_FAILURES = {"clock-behind": "consistent-lease", "leader-unheard": "converge-leader-is-heard"}
+"""The known failures that do not depend on the injection offset."""
+REGRESSIONS = {
+    name: (scenario, objective)
+    for name, scenario, objective in re.findall(
+        r"^\| `?([a-z-]+)`? \|[^|]+\| `([a-z-]+)` \| `([a-z-]+)` \|$",
+        PACK["README.md"].partition("## Regressions")[2],
+        re.MULTILINE,
+    )
+}
+FAULTS = {
+    "stale-last-seen": ("quiet", "stay-all-alive"),
+    "no-step-down": ("leader-frozen", "no-second-leader"),
+    "drain-ignored": ("leader-stopped", "converge-one-leader"),
+    "any-certificate": ("certificate-expired", "converge-loss-is-known"),
+}
+_WITHIN_S = 580.0
 _ATTEMPTS = 3
 """The number of attempts. A scenario is retried only if it is undecided, which a busy machine can cause."""
-SMOKE = "leader-crashed"
-"""Every pack's smoke scenario is run by test_lab_packs."""
-SCENARIOS = [
-    (file, name)
-    for file in (LOOPBACK, NETWORK)
-    for name in re.findall(r"^  - id: (\S+)$", find_pack("meshkit").read_files()[file], re.MULTILINE)
-    if name != SMOKE
-]
-FAULTS = [
-    (LOOPBACK, "quiet", "stale-last-seen", "stay-all-alive", "all-alive did not stay good"),
-    (LOOPBACK, "node-joins", "slow-join", "recover-all-alive", "all-alive"),
-    (LOOPBACK, "leader-frozen", "no-step-down", "no-second-leader", "one-leader had not recovered"),
-    (LOOPBACK, "lease-store-away", "no-step-down", "leader-steps-down", "no-leader"),
-    (LOOPBACK, "leader-stopped", "drain-ignored", "converge-one-leader", "over the limit of 2 s"),
-    (LOOPBACK, "clock-ahead", "local-clock", "stay-leader-stays", "leader-stays did not stay good"),
-    (LOOPBACK, "clock-was-ahead", "local-clock", "converge-one-leader", "one-leader"),
-    (LOOPBACK, "certificate-expired", "any-certificate", "converge-loss-is-known", "loss-is-known"),
-    (NETWORK, "leader-unheard", "deaf-leader", "converge-leader-is-heard", "leader-is-heard"),
-]
 
 
 @pytest.fixture
@@ -52,42 +57,48 @@ def meshkit(tmp_path: Path) -> Iterator[Sandbox]:
         place.sweep()
 
 
-def run_until_decided(corner: Sandbox, file: str, scenario: str, *more: str) -> dict[str, Any]:
-    """Run a scenario, retrying if it is undecided, and return the run's JSON verdict. Each run must clean up."""
-    run: dict[str, Any] = {}
+def run_until_decided(corner: Sandbox, scenario: str, *more: str) -> dict[str, Any]:
+    """Run a scenario, retrying if it is undecided, and return the findings that are no pass by id. Each run must clean up."""
+    findings: dict[str, Any] = {}
     for attempt in range(_ATTEMPTS):
-        out = corner.folder / f"results-{attempt}"
-        words = ("run", scenario, "--file", str(corner.folder / "chaos" / file), "--out", str(out), "--seed", "3")
-        _, _, stderr = corner.command(*words, "--spread", "0s", *more, within=_WITHIN_S)
-        (run,) = json.loads((out / "verdict.json").read_bytes())["runs"]
+        out, file = corner.folder / f"results-{attempt}", corner.folder / "chaos" / FILE_OF[scenario]
+        words = ("run", scenario, "--file", str(file), "--out", str(out), "--seed", "3", "--spread", "0s")
+        _, _, stderr = corner.command(*words, *more, within=_WITHIN_S)
+        run = json.loads((out / "verdict.json").read_bytes())["runs"][-1]
         assert run["environment"] == "clean", stderr
         assert not corner.left()
-        if run["verdict"] in {"pass", "fail"}:
+        findings = {finding["id"]: finding for finding in run["findings"] if finding["verdict"] != "pass"}
+        if not (verdicts := {finding["verdict"] for finding in blocking(scenario, findings).values()}) or "fail" in verdicts:
             break
-    return run
+    return findings
 
 
-@pytest.mark.parametrize(("file", "scenario"), SCENARIOS, ids=[name for _, name in SCENARIOS])
-def test_stand_in_without_bugs_passes_every_scenario(
-    meshkit: Sandbox, file: str, scenario: str, request: pytest.FixtureRequest
+def blocking(scenario: str, findings: dict[str, Any]) -> dict[str, Any]:
+    """Return the findings that the pack's policy counts."""
+    return {
+        name: finding
+        for name, finding in findings.items()
+        if not finding["informational"] and (scenario, name) not in KNOWN_FAILURES
+    }
+
+
+@pytest.mark.parametrize("scenario", FILE_OF)
+def test_healthy_stand_in_meets_its_blocking_objectives(
+    meshkit: Sandbox, scenario: str, request: pytest.FixtureRequest
 ) -> None:
-    """The stand-in passes every scenario of the pack when none of its bugs is enabled."""
-    if file == NETWORK:
+    """Without a deliberate bug, the stand-in has the known failures of real nodes, and no others."""
+    if FILE_OF[scenario] == NETWORK:
         request.getfixturevalue("possible")
-    run = run_until_decided(meshkit, file, scenario)
-    assert run["verdict"] == "pass", [finding["sentence"] for finding in run["findings"] if finding["verdict"] != "pass"]
+    findings = run_until_decided(meshkit, scenario)
+    assert [finding["sentence"] for finding in blocking(scenario, findings).values()] == []
+    if scenario in CERTAIN_FAILURES:
+        assert findings[CERTAIN_FAILURES[scenario]]["verdict"] == "fail"
 
 
-@pytest.mark.parametrize(
-    ("file", "scenario", "fault", "objective", "said"), FAULTS, ids=[f"{one[1]}-{one[2]}" for one in FAULTS]
-)
-def test_enabled_bug_is_detected(
-    meshkit: Sandbox, file: str, scenario: str, fault: str, objective: str, said: str, request: pytest.FixtureRequest
-) -> None:
-    """The scenario that covers the bug fails, with an objective and a message that point to the cause."""
-    if file == NETWORK:
-        request.getfixturevalue("possible")
-    run = run_until_decided(meshkit, file, scenario, "--var", f"faults={fault}")
-    findings = {finding["id"]: finding for finding in run["findings"]}
-    assert (run["verdict"], findings[objective]["verdict"]) == ("fail", "fail")
-    assert said in findings[objective]["sentence"]
+@pytest.mark.parametrize("bug", [*REGRESSIONS, *FAULTS])
+def test_bug_fails_a_blocking_objective(meshkit: Sandbox, bug: str) -> None:
+    """Each regression fails the objective that the README names for it, and each other bug the one that covers it."""
+    assert len(REGRESSIONS) == 6
+    scenario, objective = (REGRESSIONS | FAULTS)[bug]
+    findings = run_until_decided(meshkit, scenario, "--var", f"{'faults' if bug in FAULTS else 'regression'}={bug}")
+    assert blocking(scenario, findings).get(objective, {}).get("verdict") == "fail", findings

@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 from lab_runs import Sandbox, assert_passed, wait_for
 from versioned_servers import ALL, BACK, ONE, URL, add_set_workload, starts, write_project, write_server
 
@@ -856,7 +857,8 @@ def test_a_changed_wire_format_fails_every_upgrade(place):
 @nightly
 @pytest.mark.parametrize("topic", ["", "-fencing", "-network"])
 def test_a_changed_wire_format_passes_every_scenario_of_one_version(place, topic):
-    """Only the upgrade can find such a change."""
+    """Only the upgrade can find such a change. Scenarios with known failures fail either way."""
     release_stand_in(place, "WIRE_FORMAT = 2")
+    known = {entry["scenario"] for entry in yaml.safe_load((place.folder / "chaos-gate.yaml").read_text())["known_failures"]}
     verdicts = run_until_decided(place, f"chaos-scenarios{topic}.yaml")
-    assert set(verdicts.values()) == {"pass"}, verdicts
+    assert {verdict for scenario, verdict in verdicts.items() if scenario not in known} == {"pass"}, verdicts
