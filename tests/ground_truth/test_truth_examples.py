@@ -117,7 +117,8 @@ COUNTER_EXAMPLES = {
     "errors just within tolerate": ("errors", case(SHORT, STAY, outage(0, 1.03, 2.98)), "inconclusive"),
     "errors over tolerate": ("errors", case(SHORT, STAY, outage(0, 1, 4)), "fail"),
     "brief errors in a long stall": ("errors", case(HELD, STAY, outage(0, 4, 1), troubles=stall(2, 8)), "inconclusive"),
-    "forbidden errors in a long stall": ("errors", case(HELD, NEVER, outage(0, 4, 1), troubles=stall(2, 8)), "fail"),
+    "forbidden errors in a long stall": ("errors", case(HELD, NEVER, outage(0, 4, 1), troubles=stall(2, 8)), "inconclusive"),
+    "forbidden errors long after a stall": ("errors", case(HELD, NEVER, outage(0, 15, 1), troubles=stall(2, 8)), "fail"),
     "errors just within allowed": ("errors", case(SHORT, NEVER | {"allowed": 0.3}, outage(0, 1.03, 1.79)), "inconclusive"),
     "a break between two outages in a stall": (
         "errors",
@@ -224,7 +225,8 @@ def test_a_stalled_runner_is_named_in_the_verdict() -> None:
     """The report does not claim that the machine had enough CPU."""
     example = case(HELD, STAY, troubles=stall(2, 8))
     result = run_case(example, plan_of(example))
-    assert (result.verdict["verdict"], result.finding("machine-had-enough")["verdict"]) == ("inconclusive", "inconclusive")
+    assert (result.verdict["verdict"], result.verdict["busy"]) == ("inconclusive", True)
+    assert "the runner was stalled" in result.finding("machine-had-enough")["sentence"]
 
 
 @pytest.mark.parametrize(("after", "verdict"), [({}, "fail"), ({"after": "b"}, "pass")])

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import ast
+import math
 from dataclasses import replace
 from pathlib import Path
+from random import Random
 
 import pytest
-from truth_cases import Case, case_of
+from truth_cases import MEMBERS, Case, Outage, Trouble, case_of
 from truth_laws import LEAST_DECIDED, Tally
 from truth_virtual import check_seeds, plan_of, run_case
 
@@ -24,7 +26,7 @@ def batches(start: int, stop: int, *marks: pytest.MarkDecorator) -> list[object]
     [*batches(0, QUICK), *batches(QUICK, IN_CI, pytest.mark.slow), *batches(IN_CI, IN_ALL, pytest.mark.nightly)],
 )
 def test_verdicts_match_the_truth(seeds: range) -> None:
-    """No verdict is wrong, a better system does not fail, and clear cases are decided."""
+    """No verdict is wrong, a better system does not fail, trouble excuses no larger miss, and clear cases are decided."""
     tally = check_seeds(seeds)
     assert not tally.wrong, str(tally)
     assert len(tally.undecided) <= max(1, (1 - LEAST_DECIDED) * tally.counts["clear"]), str(tally)
@@ -46,6 +48,20 @@ def test_cases_that_found_a_bug_stay_right(case: Case) -> None:
     tally = Tally()
     tally.add(run_case(case, plan_of(case)))
     assert (tally.counts["in scope"], tally.wrong) == (1, [])
+
+
+def test_a_miss_that_exceeds_all_trouble_fails() -> None:
+    """Few random cases have both trouble and a much larger miss, so these get a short stall and an endless outage."""
+    tally = Tally()
+    for seed in range(25):
+        case, rng = case_of(seed), Random(seed)
+        stall = Trouble(kind="stall", delay=rng.uniform(0, 8 * case.period), length=rng.uniform(0.3, 1), members=(), size=0)
+        outage = Outage(anchor="injection", number=0, delay=0, length=math.inf, members=MEMBERS, hangs=False)
+        case = replace(case, troubles=(stall,), outages=(outage,))
+        if plan := plan_of(case):
+            tally.add(run_case(case, plan))
+    assert not tally.wrong, str(tally)
+    assert tally.counts["missed by more than the trouble"] >= 3, str(tally)
 
 
 def test_the_oracle_shares_no_code_with_the_product() -> None:

@@ -93,6 +93,15 @@ class Case:
         scrapes = 2 if self.counter in {"progress", "throughput"} else 1  # it takes two to see that a counter stands still
         return scrapes * self.interval + self.rule_every + (self.timeout if hangs else self.latency)
 
+    @property
+    def trouble_time(self) -> float:
+        """The most time that the troubles can cost. A stall may also start an election of twice its length, up to 3 s."""
+        if self.rule_every and any(one.kind == "server-stall" for one in self.troubles):
+            return math.inf  # the rule's range is unknown, so the gap may stay in it
+        lengths = [one.length + one.size for one in self.troubles]
+        stalls = [one.length + one.size for one in self.troubles if one.kind in {"stall", "late-probes"}]
+        return sum(lengths) + sum(min(2 * length + 0.3, 3) + 0.1 for length in stalls)
+
     def scenario_file(self, environment: str) -> str:
         scenario = {
             "id": "case",

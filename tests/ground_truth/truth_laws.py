@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import Any
 
 from truth_cases import Case
-from truth_oracle import Expected, Injection, Span, Truth, expected, merged
+from truth_oracle import Expected, Injection, Span, Truth, expected, merged, must_fail
 
 LEAST_DECIDED = 0.99
 
@@ -97,6 +97,11 @@ class Tally:
             found = result.finding(name)
             if (found["verdict"], expectation.passes) in {("pass", False), ("fail", True)}:
                 self.wrong.append(f"seed {case.seed}: false {found['verdict']} of {name}: {found['sentence']}")
+        for objective in case.objectives if case.troubles and result.truth else ():
+            if must_fail(objective, case.objectives, result.truth, case.trouble_time):
+                self.counts["missed by more than the trouble"] += 1
+                if (found := result.finding(objective["id"]))["verdict"] != "fail":
+                    self.wrong.append(f"seed {case.seed}: {objective['id']} had to fail: {found['sentence']}")
         if verdict == "fail" and all(result.finding(name)["verdict"] != "fail" for name in expectations):
             self.wrong.append(f"seed {case.seed}: the run failed although no objective did")
         if not case.troubles and all(one.clear for one in expectations.values()):

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any
 
@@ -79,6 +79,26 @@ def expected(objective: Objective, others: Sequence[Objective], truth: Truth) ->
         return Expected(passes)
     robust = all(_in_time(objective, others, truth, margin) == passes for margin in (-far, far))
     return Expected(passes, robust and _visible(objective, others, truth))
+
+
+def must_fail(objective: Objective, others: Sequence[Objective], truth: Truth, trouble: float) -> bool:
+    """Whether the objective is clearly missed although ``trouble`` seconds are taken from both ends of every outage.
+
+    Trouble can hide the start of an outage, and can be blamed for its end. It can also move a step, or hide the
+    state at that step, so a miss counts only well before the next step.
+    """
+    margin = trouble + 2 * truth.period
+    cut = [(start + margin, min(end, truth.watched_until) - margin) for start, end in truth.outages]
+    shortened = replace(truth, outages=tuple(span for span in cut if span[1] - span[0] > 2 * truth.period))
+    if "stay" in objective:
+        return all(expected(objective, others, one) == Expected(False, clear=True) for one in (truth, shortened))
+    if objective["flaps"] == "allowed":  # a gap in the samples may hide a first recovery
+        return False
+    return expected(objective, others, truth) == Expected(False, clear=True) and any(
+        start < end - margin and min(stop, end - margin) > origin + objective["within"] + truth.injecting
+        for _, origin, end, _ in _windows(objective, others, truth)
+        for start, stop in shortened.outages
+    )
 
 
 def merged(spans: Iterable[Span]) -> tuple[Span, ...]:

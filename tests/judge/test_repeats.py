@@ -8,11 +8,9 @@ from itertools import product
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from msgspec import structs
 from synthetic_run import SyntheticRun
 
 from meshkit_chaos.judge.exit_code import exit_code
-from meshkit_chaos.judge.host_overload_exemption import EXCUSED
 from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
 from meshkit_chaos.judge.repeated_run_verdicts import (
     any_failure_probability,
@@ -20,7 +18,6 @@ from meshkit_chaos.judge.repeated_run_verdicts import (
     decide_repeats,
     decide_scenario,
     describe_sensitivity,
-    extra_runs,
     failure_probability,
 )
 from meshkit_chaos.judge.run_evaluation import judge, not_run_verdict
@@ -38,7 +35,7 @@ def test_every_full_sequence_is_decided_and_by_the_counts(plan: Repeats) -> None
         failures = runs.count("fail")
         assert decision.state == "decided"
         assert decision.verdict == ("fail" if failures >= plan.fail_at else "pass")
-        assert decision.flaky == (decision.verdict == "pass" and "fail" in _counted(plan, runs))
+        assert decision.flaky == (decision.verdict == "pass" and failures > 0)
 
 
 def _counted(plan: Repeats, runs: tuple[VerdictName, ...]) -> tuple[VerdictName, ...]:
@@ -70,25 +67,14 @@ _ANY = st.sampled_from(["pass", "fail", "inconclusive", "invalid", "not-run"])
 @settings(deadline=None)
 @given(st.sampled_from(PLANS), st.lists(_ANY, max_size=12))
 def test_a_pass_has_enough_passes(plan: Repeats, runs: list[VerdictName]) -> None:
-    """A pass needs n-k+1 passes, a failure needs k failures, and the budget of extra runs is respected."""
+    """A pass needs n-k+1 passes, and a failure needs k failures."""
     decision = decide_repeats(plan, runs)
     if decision.verdict == "pass":
         assert runs.count("pass") >= plan.up_to - plan.fail_at + 1
     if decision.verdict == "fail" and decision.state == "decided":
         assert runs.count("fail") >= plan.fail_at
     if decision.state == "continue":
-        assert runs.count("inconclusive") + runs.count("invalid") <= extra_runs(plan)
         assert "not-run" not in runs
-
-
-def test_inconclusive_runs_have_their_own_budget() -> None:
-    """One inconclusive run ends a single-run plan. A repeat plan replaces two, and is inconclusive after the third."""
-    assert decide_repeats(Repeats(), ["inconclusive"]).verdict == "inconclusive"
-    assert decide_repeats(Repeats(), ["invalid"]).verdict == "invalid"
-    plan = Repeats(up_to=3, fail_at=2)
-    assert decide_repeats(plan, ["inconclusive", "pass", "invalid", "pass"]).verdict == "pass"
-    lost = decide_repeats(plan, ["inconclusive", "pass", "invalid", "inconclusive"])
-    assert (lost.state, lost.verdict) == ("decided", "inconclusive")
 
 
 def _run(number: int, *, environment: EnvironmentName = "clean", **objectives: VerdictName) -> Verdict:
@@ -103,18 +89,6 @@ def _run(number: int, *, environment: EnvironmentName = "clean", **objectives: V
         environment=environment,
         findings=findings,
     )
-
-
-@pytest.mark.parametrize(("excused", "last"), [(0, "pass"), (1, "pass"), (2, "pass"), (1, "fail")])
-def test_a_pass_mentions_runs_whose_failure_was_excused(excused, last, golden) -> None:
-    """The runs that replaced them decide the verdict, and the reader still learns of the missed objective."""
-    finding = Finding(about="objective", id="a", verdict="inconclusive", sentence=f"too slow; {EXCUSED}: a busy machine")
-    busy = structs.replace(_run(0), verdict="inconclusive", findings=(finding,))
-    joined = combine_runs(
-        "s", [*[busy] * excused, _run(1, a="pass"), _run(2, a="pass"), _run(3, a=last)], Repeats(up_to=3, fail_at=1)
-    )
-    assert (joined.verdict, joined.flaky) == (last, False)
-    assert joined.sentence == golden
 
 
 def test_objectives_are_decided_one_by_one() -> None:

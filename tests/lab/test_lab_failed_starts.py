@@ -21,7 +21,7 @@ STACK_TRACE = "seq 40; exit 2"
         pytest.param({"fault": "rolling-restart"}, "exit 0", True, marks=NIGHTLY),
         pytest.param({"fault": "kill"}, "exit 1", False, marks=NIGHTLY),
         pytest.param({"fault": "kill", "hold": "500ms"}, "echo $$ > pid; exec sleep 0.7", True, marks=NIGHTLY),
-        pytest.param({"fault": "stop", "hold": "500ms"}, "exec tail -f /dev/null", True, marks=NIGHTLY),
+        ({"fault": "stop", "hold": "500ms"}, "exec tail -f /dev/null", True),
     ],
 )
 def test_a_failed_start_fails_the_run_with_the_members_error(tmp_path, step, second_start, ready):
@@ -35,7 +35,7 @@ def test_a_failed_start_fails_the_run_with_the_members_error(tmp_path, step, sec
         "steady_state": {"indicators": ["alive"], "for": "3s"},
         "steps": [step | {"target": {"names": ["m"]}}],
         "objectives": [{"recover": "alive", "within": "3s"}],
-        "rollback": {"within": "2s"},
+        "rollback": {"within": "1s" if "tail" in second_start else "2s"},  # 1s is no longer than `ready.within`
     }
     file = {"version": 1, "environment": "one.yaml", "indicators": {"alive": {"probe": ALIVE}}, "scenarios": [scenario]}
     (tmp_path / "file.yaml").write_text(yaml.safe_dump(file))

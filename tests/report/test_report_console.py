@@ -16,7 +16,7 @@ from rich.console import Console
 
 from meshkit_chaos.faults.member_action_types import Kill, SelectVersion, Start
 from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
+from meshkit_chaos.judge.machine_finding import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict
 from meshkit_chaos.report import event_descriptions
 from meshkit_chaos.report.console import ProgressFormatter, format_verdict_table
@@ -100,9 +100,10 @@ def test_failures_are_shown_with_a_hint(golden) -> None:
         for name, hint in (("writes", ""), ("reads", "look at the cache"))
     )
     assert find_run_hint(structs.replace(failing, findings=(first, second))) == golden
-    busy = structs.replace(second, id=MACHINE_RESOURCES_ID, sentence="the machine was busy", hint="run again")
-    assert find_run_hint(structs.replace(failing, findings=(second, busy))) == golden
-    assert find_run_hint(structs.replace(failing, findings=(first, busy))) == f"{busy.sentence}: {busy.hint}"
+    busy = structs.replace(second, id=MACHINE_RESOURCES_ID, verdict="pass", sentence="the machine was busy", hint="run again")
+    unknown = structs.replace(second, verdict="inconclusive", lacks_evidence=True)
+    assert find_run_hint(structs.replace(failing, verdict="inconclusive", findings=(unknown, busy))) == golden
+    assert find_run_hint(structs.replace(failing, findings=(first, busy))) == ""
     assert find_run_hint(build.passing_run().verdict) == ""
 
 

@@ -2,35 +2,47 @@
 
 from __future__ import annotations
 
+import json
 import signal
 from pathlib import Path
+from random import Random
 
 import httpx2
 import pytest
-from virtual_runs import FinishedRun, Staged, on_nth_event, run_virtual, scenario_file_text, scenario_text
+from virtual_runs import FinishedRun, Staged, invoke, on_nth_event, run_virtual, scenario_file_text, scenario_text
 
 from fake_machine import IDLE, FakeMachine, Load
-from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
+from meshkit_chaos.campaign.retries import may_be_retried
+from meshkit_chaos.judge.machine_finding import MACHINE_RESOURCES_ID
 from meshkit_chaos.report.host_load_plots import machine_plots
 from meshkit_chaos.report.report_data import build_run_report
 from meshkit_chaos.report.run_charts import build_time_axis, draw_run_charts
+from meshkit_chaos.report.shared_labels_and_formats import find_run_hint
 from meshkit_chaos.run_journal import events as ev
 
-BY_OTHERS = Load(others=0.9, members=0.1)
-BY_HOST = Load(stolen=0.3, others=0.1)
+BY_OTHERS = Load(others=0.9, members=0.1, held_up=1.0)
+BY_HOST = Load(stolen=0.5, others=0.1)
 SWAPPING = Load(others=0.3, swapping=0.6, free=0.1)
 FILE_REREAD = Load(others=0.3, swapping=0.4)
 BY_MEMBERS = Load(others=0.1, members=0.9)
 ALWAYS = (-99.0, 99.0)
 NEVER = (99.0, 99.0)
-LATE = (1.3, 12.0)
+LATE = (1.3, 9.0)
 """A period without a visible leader that lasts long enough after the injection to miss the 5 s limit."""
 
 
-def run_under_load(
-    folder: Path, load: Load, *, spell: tuple[float, float], bad: tuple[float, float], **machine: bool
-) -> FinishedRun:
-    """Run a scenario that kills the leader 1 s after the baseline starts, on a fake machine.
+SCENARIO = scenario_file_text(scenario_text())
+
+
+def run_under_load(folder: Path, load: Load, *, text: str = SCENARIO, **options) -> FinishedRun:
+    """Run a scenario that kills the leader 1 s after the baseline starts, on a fake machine."""
+    return run_virtual(folder, text, staged=stage_load(load, **options))
+
+
+def stage_load(
+    load: Load, *, spell: tuple[float, float], bad: tuple[float, float], latency: float = 0.15, **machine: bool
+) -> Staged:
+    """Return the setup of a run under load, during which the members take ``latency`` seconds to answer.
 
     ``spell`` is the period of the load, and ``bad`` is an extra period without a visible leader. Both are in seconds from the
     start of the baseline.
@@ -54,9 +66,8 @@ def run_under_load(
 
     staged.pages = pages
     staged.machine = lambda clock: FakeMachine(clock, of, **machine)
-    return run_virtual(
-        folder, scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 5s}]")), staged=staged
-    )
+    staged.delay = lambda seconds: 0 if of(staged.began + seconds) is IDLE else latency
+    return staged
 
 
 def test_failure_on_an_idle_machine_stands(tmp_path: Path, golden) -> None:
@@ -76,16 +87,86 @@ def test_memory_pressure_with_free_memory_excuses_nothing(tmp_path: Path) -> Non
     ("load", "reason"),
     [
         (BY_OTHERS, "other processes used 90% of the CPU time, and the members 10%"),
-        (BY_HOST, "the host took away 30% of the CPU time (steal time)"),
+        (BY_HOST, "the host took away 50% of the CPU time (steal time)"),
         (SWAPPING, "processes waited for memory 60% of the time"),
     ],
 )
 def test_external_load_makes_a_failure_inconclusive(tmp_path: Path, load: Load, reason: str) -> None:
     """A failure while other processes or the host overload the machine is inconclusive, and the reason is named."""
     ran = run_under_load(tmp_path / "run", load, spell=ALWAYS, bad=LATE)
-    assert ran.verdict.verdict == "inconclusive"
-    assert reason in ran.said("converge-one-leader")
+    finding = next(one for one in ran.verdict.findings if one.id == "converge-one-leader")
+    assert (ran.verdict.verdict, ran.verdict.busy) == ("inconclusive", True)
+    assert finding.excused >= finding.measured.lo - finding.measured.limit > 0
     assert reason in ran.said(MACHINE_RESOURCES_ID)
+
+
+@pytest.mark.parametrize("load", [BY_OTHERS, BY_HOST])
+def test_members_that_answer_promptly_were_not_starved(tmp_path: Path, load: Load) -> None:
+    """However long their threads waited, a miss of half a second stands."""
+    ran = run_under_load(tmp_path / "run", load, spell=ALWAYS, bad=(1.3, 7.0), latency=0.03)
+    assert (ran.verdict.verdict, ran.verdict.busy) == ("fail", True)
+
+
+@pytest.mark.parametrize(("held_up", "verdict"), [(0.25, "fail"), (0.45, "inconclusive")])
+def test_slow_answers_excuse_only_the_measured_wait(tmp_path: Path, held_up: float, verdict: str) -> None:
+    """The outage of 8 s misses its limit by 3 s."""
+    load = Load(others=0.9, members=0.1, held_up=held_up)
+    assert run_under_load(tmp_path / "run", load, spell=ALWAYS, bad=LATE).verdict.verdict == verdict
+
+
+def test_load_after_a_proven_miss_excuses_nothing(tmp_path: Path) -> None:
+    """The machine is busy for most of the outage, but only after the limit has passed."""
+    assert run_under_load(tmp_path / "run", BY_OTHERS, spell=(8, 99), bad=(1.3, 25)).verdict.verdict == "fail"
+
+
+def test_load_during_the_hold_does_not_excuse_the_recovery_after_it(tmp_path: Path) -> None:
+    """The revert comes after 11 s, and the indicator takes 4 s more."""
+    steps = "[{fault: kill, target: {role: leader}, hold: 10s}]"
+    text = scenario_file_text(scenario_text(steps=steps, objectives="[{recover: one-leader, within: 2s}]"))
+    assert run_under_load(tmp_path / "run", BY_OTHERS, spell=(1, 7), bad=(1.3, 15), text=text).verdict.verdict == "fail"
+
+
+@pytest.mark.parametrize(
+    ("objective", "load", "bad", "verdict"),
+    [
+        ("converge: one-leader, within: 5s", BY_OTHERS, (7.2, 8.8), "inconclusive"),
+        ("converge: one-leader, within: 5s", BY_OTHERS, (7.2, 12), "fail"),
+        ("always: one-leader, tolerate: 2s", BY_OTHERS, (7.2, 9.8), "fail"),
+        ("always: one-leader, tolerate: 2s", SWAPPING, (7.2, 9.8), "fail"),
+        ("always: one-leader, tolerate: 2s", BY_OTHERS, (5, 7.8), "inconclusive"),
+    ],
+)
+def test_a_stall_can_start_a_short_election(tmp_path: Path, objective: str, load: Load, bad, verdict: str) -> None:
+    """The members are starved from 5 s to 7 s. That never excuses an invariant that they break afterwards."""
+    steps = "[{fault: kill, target: {role: leader}, hold: 3s}, {wait: 12s}]"
+    text = scenario_file_text(scenario_text(steps=steps, objectives=f"[{{{objective}}}]"))
+    assert run_under_load(tmp_path / "run", load, spell=(5, 7), bad=bad, text=text).verdict.verdict == verdict
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_healthy_system_never_fails_under_load(tmp_path: Path, seed: int) -> None:
+    """No leader is visible while the members are starved, and for up to 2 s afterwards."""
+    rng = Random(seed)
+    start = rng.uniform(1.5, 8)
+    end = start + rng.uniform(2, 6)
+    load = rng.choice([BY_OTHERS, BY_HOST, Load(others=0.3, swapping=1, free=0.1)])
+    ran = run_under_load(tmp_path / "run", load, spell=(start, end), bad=(start, end + rng.uniform(0, 2)))
+    assert ran.verdict.verdict != "fail", ran.verdict.findings
+
+
+def test_an_excused_miss_is_retried_and_reported(tmp_path: Path) -> None:
+    """Only the first run misses its limit. Three passes on the busy machine clear it, all at the offset of the miss."""
+    unlucky, lucky = (stage_load(BY_OTHERS, spell=ALWAYS, bad=bad) for bad in ((9, 17), NEVER))
+    staged = Staged()
+    staged.execute = lambda plan, run: (unlucky if run.repeat == 1 else lucky).execute(plan, run)
+    steps = "[{fault: kill, target: {role: leader}, hold: 20s}]"
+    finished = invoke(tmp_path, scenario_file_text(scenario_text(steps=steps, more="spread: 5s")), staged=staged, retries=2)
+    runs = json.loads(finished.printed)["runs"]
+    assert (finished.code, [run["verdict"] for run in runs]) == (0, ["inconclusive", "pass", "pass", "pass"])
+    assert len({(run["moment"], run["aimed"]) for run in runs}) == 1
+    summary = (tmp_path / "summary.md").read_text()
+    assert all(run["run"] in summary for run in runs)
+    assert "<error" not in (tmp_path / "junit.xml").read_text()
 
 
 def test_load_from_the_members_excuses_nothing(tmp_path: Path, golden) -> None:
@@ -96,7 +177,7 @@ def test_load_from_the_members_excuses_nothing(tmp_path: Path, golden) -> None:
 
 
 def test_short_overload_does_not_excuse_a_long_outage(tmp_path: Path, golden) -> None:
-    """The failure stands if the system had its full time limit on an unloaded machine."""
+    """The failure stands if it is larger than the stall and the election that the stall can start."""
     ran = run_under_load(tmp_path / "run", BY_OTHERS, spell=(2, 4), bad=(1.3, 14.0))
     assert ran.verdict.verdict == "fail"
     assert ran.said(MACHINE_RESOURCES_ID) == golden
@@ -112,7 +193,8 @@ def test_a_baseline_on_a_busy_machine_names_the_machine(tmp_path: Path) -> None:
     """A steady state that does not hold makes the run invalid, and the machine finding explains the likely cause."""
     ran = run_under_load(tmp_path / "run", BY_OTHERS, spell=ALWAYS, bad=(0.3, 0.7))
     assert ran.verdict.verdict == "invalid"
-    assert "steady-state-held-one-leader" in ran.said(MACHINE_RESOURCES_ID)
+    assert "short of CPU" in find_run_hint(ran.verdict)
+    assert may_be_retried(ran.verdict)
 
 
 def test_missing_pressure_data_is_reported(tmp_path: Path) -> None:
@@ -160,4 +242,4 @@ def test_an_interruption_is_not_blamed_on_the_machine(tmp_path: Path, number: si
     ran = run_virtual(tmp_path / "run", text, staged=staged)
     assert ran.verdict.verdict != "pass"
     assert "short of" in ran.said(MACHINE_RESOURCES_ID)
-    assert not any("less busy" in one.hint for one in ran.verdict.findings)
+    assert "less busy" not in find_run_hint(ran.verdict)

@@ -13,7 +13,7 @@ from fake_machine import FakeMachine, Load
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.faults.member_impairment_types import NOT_MEASURED
-from meshkit_chaos.judge.host_resource_shortages import find_shortages
+from meshkit_chaos.judge.machine_load import find_shortages
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.run_journal import events as ev
 
@@ -111,7 +111,9 @@ def test_waiting_that_a_limit_causes_is_not_blamed_on_the_machine(
     )
     steps = f"[{{fault: {fault}, target: {{count: 1}}, hold: 5s}}]"
     text = scenario_file_text(scenario_text(steps=steps, objectives="[{stay: one-leader, during: hold}]"))
-    assert {one.resource for one in find_shortages(run_virtual(tmp_path / "run", text, staged=staged).record)} == blamed
+    assert {
+        one.resource for one in find_shortages(run_virtual(tmp_path / "run", text, staged=staged).record) if one.wait
+    } == blamed
 
 
 def test_start_blocked_by_pressure_is_retried_after_its_revert(tmp_path: Path) -> None:

@@ -6,6 +6,7 @@ executes one run, and ``invoke`` a whole invocation with its reports and exit co
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import io
 import textwrap
@@ -122,13 +123,14 @@ class Staged:
     """The setup of a virtual run beyond its plan: misbehaving actions, hooks and a fake machine.
 
     ``pages`` rewrites HTTP responses, and is called with the member, path, response and elapsed seconds. ``machine`` creates
-    the source of machine load metrics.
+    the source of machine load metrics. ``delay`` returns by how many seconds to delay a response, given the elapsed seconds.
     """
 
     misbehaviour: Mapping[LeverName, Misbehaviour] = field(default_factory=dict)
     interfere: JournalHook = lambda run, entry: None
     pages: Callable[[str, str, httpx2.Response, float], httpx2.Response] | None = None
     machine: Callable[[Clock], MachineSource] | None = None
+    delay: Callable[[float], float] = lambda seconds: 0
     deployed: bool = True
     before: Callable[[SimulatedEnvironment], None] = lambda environment: None
     environment: SimulatedEnvironment | None = None
@@ -159,6 +161,7 @@ class Staged:
         self.environment = _RewritingEnvironment(
             plan.environment, clock, marker=run.run, misbehaviour=self.misbehaviour, pages=self.pages, now=self.loop.time
         )
+        self.environment.delay = self.delay
         order = RunRequest(
             run=run.run,
             plan=plan,
@@ -188,13 +191,17 @@ class Staged:
 
 
 class _RewritingEnvironment(SimulatedEnvironment):
-    """A simulated environment whose HTTP responses a test can rewrite."""
+    """A simulated environment whose HTTP responses a test can rewrite and delay."""
+
+    delay: Callable[[float], float]
 
     def __init__(self, *given: object, pages: object, now: Callable[[], float], **named: object) -> None:
         super().__init__(*given, **named)  # type: ignore[arg-type]  # passed through unchanged
         self._pages, self._began, self._seconds = pages, now(), now
 
     async def answer(self, name: str, path: str) -> httpx2.Response:
+        if seconds := self.delay(self._seconds() - self._began):
+            await asyncio.sleep(seconds)
         answered = await super().answer(name, path)
         if self._pages is None:
             return answered
@@ -256,7 +263,7 @@ class RecordingListener:
     def __init__(self) -> None:
         self.told: list[str] = []
 
-    def on_run_started(self, scenario: Scenario, number: int) -> None:
+    def on_run_started(self, scenario: Scenario, number: int, *, is_retry: bool) -> None:
         self.told.append(f"began {scenario.id} {number}")
 
     def on_verdict(self, verdict: Verdict) -> None:
@@ -285,6 +292,7 @@ def invoke(
     staged: Staged | None = None,
     stopped: Callable[[], str] = lambda: "",
     control: bool = False,
+    retries: int | None = None,
 ) -> FinishedInvocation:
     """Run a scenario file as the ``run`` command does, on a simulated system that the test controls."""
     lab = parse_test_environment(environment)
@@ -304,6 +312,7 @@ def invoke(
         listener=listener,
         stop_reason=stopped,
         control=control,
+        retries=retries,
         previous_ids=file.was,
     )
     run_campaign(campaign, ManualClock())

@@ -55,6 +55,7 @@ def run(
     subject: Mapping[str, object] | None = None,
     seed: int | None = None,
     repeat: int | None = None,
+    retries: int | None = None,
     out: StrPath | None = None,
     allow_commands: bool = False,
     allow_writes: bool = False,
@@ -82,6 +83,7 @@ def run(
     _check_type("allow_cordon", allow_cordon, bool, "True or False")
     _check_range("seed", seed, 0, MAX_SEED)
     _check_range("repeat", repeat, 1, MAX_REPEAT)
+    _check_range("retries", retries, 0, MAX_REPEAT)
     target = TargetOptions(
         file=_required_path("file", file),
         environment=environment.id if isinstance(environment, Environment) else _optional_str(environment),
@@ -98,6 +100,7 @@ def run(
         tags=(tags,) if isinstance(tags, str) else tuple(tags),
         seed=choose_seed(seed, None),
         repeat=repeat,
+        retries=retries,
         subject=pin_subject(_stringify_values(subject), Path()) if subject else {},
         out=_optional_path(out),
     )

@@ -8,7 +8,8 @@ affects only its own run, because the next run deploys a new one.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Mapping
+import itertools
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Protocol
@@ -23,6 +24,7 @@ from meshkit_chaos.campaign.invocation_event_log import (
     RunEnded,
     ScenarioRefused,
 )
+from meshkit_chaos.campaign.retries import DEFAULT_RETRIES, choose_next_run
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.environments.scenario_scripts import read_script_digests
@@ -30,7 +32,6 @@ from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, Journa
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence
 from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
-from meshkit_chaos.judge.repeated_run_verdicts import decide_scenario
 from meshkit_chaos.judge.run_evaluation import judge, not_run_verdict
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict
 from meshkit_chaos.plan import Capabilities, Plan, make_plan, without_faults
@@ -69,8 +70,8 @@ class RunExecutor(Protocol):
 class CampaignListener(Protocol):
     """A receiver of progress events that the journals do not contain, for display to the user."""
 
-    def on_run_started(self, scenario: Scenario, number: int) -> None:
-        """Handle the start of the scenario's run with this repeat number."""
+    def on_run_started(self, scenario: Scenario, number: int, *, is_retry: bool) -> None:
+        """Handle the start of the scenario's run with this number. A retry repeats the previous run."""
         ...
 
     def on_verdict(self, verdict: Verdict) -> None:
@@ -88,7 +89,8 @@ class Campaign:
 
     ``selection`` is the selection as the user gave it, and ``scenarios`` is its result. ``lease`` and ``fencing`` are the lease
     of a shared environment and its fencing token. ``once`` runs each scenario once, whatever the verdict. ``control`` follows
-    each run with a control run.
+    each run with a control run. ``retries`` limits the undecided runs of a scenario that are replaced; if it is None, that
+    depends on whether each run ``deploys`` a new environment.
 
     ``stop_reason`` is called before each run, and returns a reason to stop or an empty string. ``previous_ids`` maps the id of
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
@@ -113,6 +115,8 @@ class Campaign:
     lease: str = ""
     fencing: int = 0
     once: bool = False
+    deploys: bool = False
+    retries: int | None = None
     control: bool = False
     moment: Duration | None = None
     search: WorstOffsetSearch | None = None
@@ -217,7 +221,8 @@ def _run_scenario(campaign: Campaign, scenario: Scenario, log: InvocationLog, cl
     """
     scenario_verdicts: list[Verdict] = []
     start_ns = clock.monotonic_ns()
-    for number, run_seed in _numbered_seeds(campaign.seed):
+    run_seed, is_retry = campaign.seed, False
+    for number in itertools.count(1):
         if reason := campaign.stop_reason():
             return reason
         seed, moment = run_seed, campaign.moment
@@ -229,7 +234,7 @@ def _run_scenario(campaign: Campaign, scenario: Scenario, log: InvocationLog, cl
         run = _announce_run(campaign, scenario, number, log, clock)
         try:
             plan = make_plan(scenario, campaign.environment, campaign.capabilities, seed=seed, moment=moment)
-            campaign.listener.on_run_started(scenario, number)
+            campaign.listener.on_run_started(scenario, number, is_retry=is_retry)
             campaign.execute(plan, run)
         except (CannotRun, EnvironmentDirty, JournalUnwritable) as error:
             _record_rejection(campaign, scenario, log, run, error, verdicts)
@@ -243,11 +248,20 @@ def _run_scenario(campaign: Campaign, scenario: Scenario, log: InvocationLog, cl
         scenario_verdicts.append(verdict)
         if reason := _find_stop_reason(record, verdict) or _run_control(campaign, plan, run, clock):
             return reason
-        if campaign.once or (
-            campaign.search is None and decide_scenario(scenario.repeats, scenario_verdicts)[0].state == "decided"
-        ):
-            return ""
+        if campaign.search is None:
+            following = choose_next_run(scenario.repeats, scenario_verdicts, retries=_count_retries(campaign, scenario))
+            if campaign.once or following == "stop":
+                return ""
+            is_retry = following == "retry"
+            run_seed += not is_retry
     return ""
+
+
+def _count_retries(campaign: Campaign, scenario: Scenario) -> int:
+    """Return how many undecided runs may be replaced. By default, a running system gets no more faults than were asked for."""
+    if campaign.retries is not None:
+        return campaign.retries
+    return DEFAULT_RETRIES if campaign.deploys else min(DEFAULT_RETRIES, scenario.repeats.up_to - 1)
 
 
 def _run_control(campaign: Campaign, plan: Plan, run: RunRequest, clock: Clock) -> str:
@@ -279,14 +293,6 @@ def control_folder(run: Path) -> Path:
     runs.
     """
     return run.with_name(str(_CONTROL_NUMBER_OFFSET + int(run.name)))
-
-
-def _numbered_seeds(seed: int) -> Iterator[tuple[int, int]]:
-    """Yield run numbers from 1, each with its own seed. The first run uses ``seed`` itself."""
-    number = 1
-    while True:
-        yield number, seed + number - 1
-        number += 1
 
 
 def _announce_run(campaign: Campaign, scenario: Scenario, number: int, log: InvocationLog, clock: Clock) -> RunRequest:

@@ -47,6 +47,12 @@ from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, RunOpt
     help="Run each scenario up to this many times. The scenario fails at its first failed run.",
 )
 @click.option(
+    "--retries",
+    type=click.IntRange(0, MAX_REPEAT),
+    help="Retry up to this many runs of a scenario that lack evidence or whose miss was excused. A failure is never retried.  "
+    "[default: 2 if each run deploys its own environment]",
+)
+@click.option(
     "--spread",
     metavar="DURATION",
     help="Delay the first fault by up to DURATION after the baseline phase, with a different delay in each run. A scenario's "
@@ -101,6 +107,7 @@ def run_command(
     night: int | None,
     given: tuple[str, ...],
     repeat: int | None,
+    retries: int | None,
     spread: str | None,
     control: bool,
     moment: str | None,
@@ -142,6 +149,7 @@ def run_command(
         shard=Shard.parse(shard) if shard is not None else None,
         seed=choose_seed(seed, night),
         repeat=repeat,
+        retries=retries,
         spread=parse_nonnegative_duration(spread, option="--spread"),
         moment=None if moment is None else parse_nonnegative_duration(moment, option="--moment"),
         control=control,

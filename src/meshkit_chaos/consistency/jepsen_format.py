@@ -52,6 +52,11 @@ def shift_times(lines: Iterable[bytes], *, by: int) -> Iterator[bytes]:
         yield msgspec.json.encode(event)
 
 
+def events_before(lines: Iterable[bytes], time: int) -> Iterator[bytes]:
+    """Yield the lines of a recorded history that precede a time in ns."""
+    return (msgspec.json.encode(event) for _, event in _parse_lines(lines, "") if (event.time or 0) < time)
+
+
 def _parse_lines(lines: Iterable[bytes], name: str) -> Iterator[tuple[int, Event]]:
     """Yield each client's event with its line number. Jepsen records its faults as the process ``nemesis``."""
     for number, line in enumerate(lines, 1):

@@ -23,29 +23,27 @@ _PING_TIMEOUT: Final = Duration(2 * 10**9)
 async def watch_gateway(environment: Environment, report: Callable[[ProblemNoted | GatewaySlow], object]) -> None:
     """Ping the server through which members are reached, such as the Docker Engine, and ``report`` slow responses.
 
-    The function reports the first outage and then returns, because one outage counts for the rest of the run.
+    An outage is reported once. The first answer after it is reported as slow, which marks the end of the outage.
     """
     if not isinstance(environment, BehindGateway):
         return
-    quickest = math.inf
+    quickest, is_down = math.inf, False
     while True:
-        timeout = MemberTimeout(_PING_TIMEOUT)
+        timeout, problem = MemberTimeout(_PING_TIMEOUT), ""
         try:
             async with timeout:
                 await environment.ping_gateway()
         except TimeoutError:
             if timeout.stopwatch.expired:  # otherwise the runner was stalled
-                report(
-                    ProblemNoted(
-                        where=GATEWAY, message=f"{environment.gateway} did not respond within {_PING_TIMEOUT.seconds:g} s"
-                    )
-                )
-                return
+                problem = f"{environment.gateway} did not respond within {_PING_TIMEOUT.seconds:g} s"
         except EnvironmentProblem as error:
-            report(ProblemNoted(where=GATEWAY, message=error.message))
-            return
+            problem = error.message
         else:
             quickest = min(quickest, timeout.stopwatch.counted)
-            if timeout.stopwatch.counted > quickest + _SLOW_S:
+            if is_down or timeout.stopwatch.counted > quickest + _SLOW_S:
                 report(GatewaySlow(gateway=environment.gateway, took=round(timeout.stopwatch.elapsed * 1e9)))
+            is_down = False
+        if problem and not is_down:
+            report(ProblemNoted(where=GATEWAY, message=problem))
+            is_down = True
         await asyncio.sleep(PING_INTERVAL_NS / 1e9)

@@ -124,6 +124,7 @@ class RunOptions:
     tags: tuple[str, ...] = ()
     shard: Shard | None = None
     repeat: int | None = None
+    retries: int | None = None
     spread: Duration = ZERO_DURATION
     moment: Duration | None = None
     control: bool = False
@@ -188,6 +189,8 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     ci_run=ci_run_url(os.environ),
                     environment_file=portable_path(run_target.description.path),
                     control=options.control,
+                    deploys=isinstance(run_target, DeployedRunTarget),
+                    retries=options.retries,
                     repeat=options.repeat or 0,
                     spread=options.spread.ns,
                     moment=options.moment,

@@ -43,6 +43,7 @@ class ProgressReporter:
     def __init__(self, view: LiveView, *, echo: Callable[[str], None] = logger.info) -> None:
         self._view = view
         self._echo = echo
+        self._retries = 0
         self._scenario = ""
 
     def build_observers(self) -> RunObservers:
@@ -64,15 +65,14 @@ class ProgressReporter:
             "recover` then finishes the rollback)"
         )
 
-    def on_run_started(self, scenario: Scenario, number: int) -> None:
-        """Print the number of the run that is starting, if the scenario is repeated."""
-        max_runs = scenario.repeats.up_to
-        count = (
-            f" of up to {max_runs}"
-            if number <= max_runs
-            else f": repeated because an earlier run had no pass or fail verdict (up to {max_runs} are needed)"
-        )
-        self._echo("" if max_runs == 1 else f"\nrun {number}{count}")
+    def on_run_started(self, scenario: Scenario, number: int, *, is_retry: bool) -> None:
+        """Print the number of the run that is starting, if the scenario is repeated or retried."""
+        self._retries = self._retries + is_retry if number > 1 else 0
+        if is_retry:
+            self._echo(f"\nrun {number}: a retry with the same seed, to replace missing evidence or clear an excused miss")
+        else:
+            max_runs = scenario.repeats.up_to
+            self._echo("" if max_runs == 1 else f"\nrun {number} of up to {max_runs + self._retries}")
 
     def on_verdict(self, verdict: Verdict) -> None:
         """Print the verdict of a finished run."""

@@ -7,11 +7,12 @@ brain, for example, too many members match the role ``leader``.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
 
 from msgspec import structs
 
 from meshkit_chaos.faults.upgrade import UPGRADE
+from meshkit_chaos.judge.record_prefix import cut_at
+from meshkit_chaos.judge.run_validity_checks import find_lost_effects
 from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.plan.graph_node_types import InjectNode
 from meshkit_chaos.run_journal import events as ev
@@ -30,16 +31,19 @@ def keep_earlier_failures(
         return findings
     steps = {f"fault-bit-{node.id}": node for node in record.started.plan.nodes if isinstance(node, InjectNode)}
     spoiled = {steps[one.id].id for one in findings if one.id in steps and one.verdict == "invalid"}
+    ended_early = {one.node: lost[0][0] for one in fault_windows(record) if (lost := find_lost_effects(record, one))}
     starts = (
-        one for one in record.entries if isinstance(one.event, ev.FaultIntended | ev.FaultFailed) and one.event.node in spoiled
+        ended_early.get(one.event.node, one)
+        for one in record.entries
+        if isinstance(one.event, ev.FaultIntended | ev.FaultFailed) and one.event.node in spoiled
     )
-    first = next((one.seq for one in starts), 0)
-    effective = {steps[one.id].id for one in findings if one.id in steps and one.verdict == "pass"}
-    earlier = {event.fault for entry, event in record.of(ev.FaultIntended) if event.node in effective and entry.seq < first}
+    first = min(starts, key=lambda entry: entry.seq, default=record.entries[0])
+    effective = {steps[one.id].id for one in findings if one.id in steps and one.verdict == "pass"} | ended_early.keys()
+    earlier = {event.fault for entry, event in record.of(ev.FaultIntended) if event.node in effective and entry.seq < first.seq}
     is_upgrade = any(node.step.fault == UPGRADE.kind for node in steps.values())
     if not earlier or (is_upgrade and UPGRADE.kind not in earlier):  # before an upgrade, only the old version can have failed
         return findings
-    if _may_have_caused_harm(record, spoiled) and failed.isdisjoint(_failure_ids(evaluate(_cut_before(record, first)))):
+    if _may_have_caused_harm(record, spoiled) and failed.isdisjoint(_failure_ids(evaluate(cut_at(record, first.t)))):
         return findings
     return [
         structs.replace(one, verdict="inconclusive") if one.id in steps and steps[one.id].id in spoiled else one
@@ -53,12 +57,7 @@ def _failure_ids(findings: Iterable[Finding]) -> set[str]:
 
 def _may_have_caused_harm(record: Record, nodes: set[str]) -> bool:
     """Return whether one of these injections took effect in part, or failed halfway through its actions."""
-    is_unfinished = any(window.node in nodes and window.injected is None for window in fault_windows(record))
-    return is_unfinished or any(event.node in nodes and event.bit for _, event in record.of(ev.EffectObserved))
-
-
-def _cut_before(record: Record, seq: int) -> Record:
-    """Return the record as if the runner had crashed just before a journal entry."""
-    until = record.entries[seq].t
-    rounds = {source: tuple(one for one in every if one.end <= until) for source, every in record.samples.rounds.items()}
-    return replace(record, entries=record.entries[:seq], samples=replace(record.samples, rounds=rounds), histories={})
+    windows = [window for window in fault_windows(record) if window.node in nodes]
+    # A later observation replaces an earlier one: a network rule that was in place may have met no packet.
+    effects = {(event.node, event.member): event.bit for _, event in record.of(ev.EffectObserved) if event.node in nodes}
+    return any(effects.values()) or any(window.injected is None or find_lost_effects(record, window) for window in windows)

@@ -8,43 +8,24 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable, Iterator
-from dataclasses import replace
+from collections.abc import Iterator
 from itertools import groupby
 from typing import Final
-
-from msgspec import structs
 
 from meshkit_chaos.indicators import SCRAPE, JournalFacts
 from meshkit_chaos.indicators.threshold_evaluation import combines_members
 from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.promql import Evaluator, label, parse
 from meshkit_chaos.promql.prometheus_target_label_view import PrometheusView
 from meshkit_chaos.promql.series_selection import latest_sample
-from meshkit_chaos.run_journal.completed_run_data import ExcusedPeriod, Record
+from meshkit_chaos.run_journal.completed_run_data import Cause, Record
 from meshkit_chaos.slo import Indicator
 
-_REASON: Final = "members changed between their scrapes, so this may have been a clean handover"
+_REASON: Final = "members changed between their scrapes, as in a clean handover"
 _HINT: Final = "make Prometheus scrape more often, or use the built-in scraping, which reads all members at the same time"
 
 
-def excuse_handovers(record: Record, indicator: Indicator, result: Finding, rejudge: Callable[[Record], Finding]) -> Finding:
-    """Make a failed objective inconclusive if its bad samples may only show a role, such as leader, changing hands.
-
-    Members are scraped at different times, so a clean handover can look like no leader or two. ``rejudge`` evaluates the same
-    objective on a record in which those samples count as unknown.
-    """
-    handovers = tuple(_find_handovers(record, indicator)) if result.verdict == "fail" else ()
-    if not handovers:
-        return result
-    rejudged = rejudge(replace(record, excused=(*record.excused, *handovers)))
-    if rejudged.verdict == "fail":
-        return result
-    return structs.replace(rejudged, verdict="inconclusive", sentence=f"{result.sentence}; but {_REASON}", hint=_HINT)
-
-
-def _find_handovers(record: Record, indicator: Indicator) -> Iterator[ExcusedPeriod]:
+def find_handovers(record: Record, indicator: Indicator) -> Iterator[Cause]:
     """Yield the periods in which an indicator may have been bad only because a role, such as leader, changed hands.
 
     They lie between good samples, are shorter than a scrape interval, and several members changed during them.
@@ -63,7 +44,7 @@ def _find_handovers(record: Record, indicator: Indicator) -> Iterator[ExcusedPer
         if bad[0].state == "bad" and span < every and before[0].state == after[0].state == "good":
             members = _find_changed_members(record, evaluator, *around)
             if len(members) > 1 and span < _longest_scrape_interval(record, evaluator, *around):
-                yield ExcusedPeriod(start=bad[0].tick, end=bad[-1].tick, reason=_REASON)
+                yield Cause.lasting(before[-1].start, after[0].start, _REASON, hint=_HINT)
 
 
 def _find_changed_members(record: Record, evaluator: Evaluator, earlier: int, later: int) -> set[str]:

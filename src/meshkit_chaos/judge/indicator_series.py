@@ -45,11 +45,8 @@ def _compute_series(record: Record, indicator: Indicator) -> tuple[IndicatorPoin
 
 
 def _mask_if_excused(record: Record, point: IndicatorPoint) -> IndicatorPoint:
-    """Turn a bad sample into an unknown one if it overlaps an excused period, such as an overload of the test machine."""
-    if point.state != "bad":
-        return point
-    period = next((one for one in record.excused if point.end >= one.start and point.start <= one.end), None)
-    return point if period is None else replace(point, state="unknown", reason=period.reason)
+    is_excused = point.state == "bad" and point.tick in record.excused
+    return replace(point, state="unknown", reason="the sample is excused") if is_excused else point
 
 
 def _collect_probes(record: Record, indicator: Indicator) -> dict[str, Probe]:

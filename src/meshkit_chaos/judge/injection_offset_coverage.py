@@ -47,6 +47,7 @@ def summarize_injections(runs: Sequence[Verdict]) -> Strikes | None:
         ),
     )
     inconclusive = [run for run in runs if run.spread == window and run.moment is not None and run.verdict == "inconclusive"]
+    inconclusive = [run for run in inconclusive if all(run.moment != other.moment for other in decided)]
     undecided = [one for run in inconclusive if (one := _injection_result(run, objective)).lo is not None]
     return structs.replace(
         coverage, sentence=_describe_coverage(coverage, prefix=f"{objective} " if several else "", undecided=undecided)

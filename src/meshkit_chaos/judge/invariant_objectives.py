@@ -29,7 +29,8 @@ def judge_always(record: Record, objective: Objective, indicator: Indicator) -> 
     points = [point for point in observed_points(record, indicator) if point.tick >= began]
     if doubt := describe_unanswered_probe(record, indicator, points, objective.tolerate.ns if objective.tolerate else 0):
         sentence = f"it is not known whether {indicator.name} stayed good: {doubt}"
-        return structs.replace(result, verdict="inconclusive", sentence=sentence, hint="check the probe and its `timeout`")
+        hint = "check the probe and its `timeout`"
+        return structs.replace(result, verdict="inconclusive", sentence=sentence, hint=hint, lacks_evidence=True)
     if any(point.state == "bad" and point.end < began for point in observed_points(record, indicator)):
         return structs.replace(result, sentence=f"{result.sentence}; it was bad before the system became steady")
     return result

@@ -6,29 +6,26 @@ An objective that names an unknown indicator is inconclusive, as is everything e
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import partial
 from typing import assert_never
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
-from meshkit_chaos.faults import Lift, Unshape
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.abort_and_crash_findings import judge_outcome
-from meshkit_chaos.judge.handover_false_outages import excuse_handovers
-from meshkit_chaos.judge.host_overload_exemption import excuse_shortages
+from meshkit_chaos.judge.excuse_causes import find_causes
+from meshkit_chaos.judge.excuses import excuse_anomalies, excuse_expired_wait, excuse_outages
 from meshkit_chaos.judge.indicator_series import missing_metrics_hint, sampling_interval
 from meshkit_chaos.judge.invariant_objectives import judge_always
+from meshkit_chaos.judge.late_steps import describe_changed_timing
 from meshkit_chaos.judge.recovery_objectives import judge_recovery_time, objective_finding
 from meshkit_chaos.judge.recovery_start_points import expected_sampling_end, observation_end, observed_points
-from meshkit_chaos.judge.runner_stalls import find_delayed_period, find_late_revert
 from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
-from meshkit_chaos.judge.throttled_helpers import excuse_throttled_helper
 from meshkit_chaos.judge.unfinished_upgrade_recoveries import account_for_later_upgrades
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
 from meshkit_chaos.judge.workload_objectives import judge_consistent
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import ExcusedPeriod, Record, fault_windows, phase_spans
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
 from meshkit_chaos.text_formatting import format_duration
@@ -37,12 +34,9 @@ _FRESH_ROUNDS = 2.5  # the last round may be in flight, and one may be skipped
 
 
 def judge_objective(record: Record, objective: Objective, scenario: Scenario) -> Finding:
-    """Evaluate one objective (SLO) against a run's record, and return the finding.
-
-    The result is inconclusive if a stall of the runner process changed the run's planned timing.
-    """
-    if objective.on_workload:  # the order of operations is certain, however late the runner was
-        return judge_consistent(record, objective)
+    """Evaluate one objective (SLO) against a run's record, and return the finding."""
+    if objective.on_workload:
+        return excuse_anomalies(judge_consistent(record, objective), record, partial(judge_consistent, objective=objective))
     indicator = next((known for known in scenario.indicators if known.name == objective.indicator), None)
     if indicator is None:
         sentence = f"objective {objective.id} names the indicator {objective.indicator!r}, which the scenario does not have"
@@ -62,21 +56,11 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
             case _:
                 assert_never(objective.form)
 
-    result = excuse_handovers(record, indicator, evaluate(record), evaluate)
-    result = excuse_throttled_helper(record, result, evaluate)
-    result = account_for_later_upgrades(result, record, objective, indicator, scenario.objectives)
-    if result.verdict == "inconclusive":
-        return result
-    if delayed := find_late_revert(record):
-        reason = f"a stalled runner reverted {delayed} late, so the system had less time than planned before the next injection"
-    elif delayed_period := find_delayed_period(record) or (result.verdict == "fail" and _find_unlifted_fault(record)):
-        if result.verdict == "fail" and evaluate(replace(record, excused=(*record.excused, delayed_period))).verdict == "fail":
-            return result  # it had failed before that period
-        reason = f"{delayed_period.reason}, so the run did not follow its plan"
-    else:
-        return result
-    hint = "fix the failed revert, and run it again" if _find_unlifted_fault(record) else "run it again on a less busy machine"
-    return structs.replace(result, verdict="inconclusive", sentence=f"{result.sentence}; but {reason}", hint=hint)
+    result = account_for_later_upgrades(evaluate(record), record, objective, indicator, scenario.objectives)
+    if result.verdict == "pass" and (stall := describe_changed_timing(record)):
+        sentence = f"{result.sentence}; but {stall}, so the run did not follow its plan"
+        return structs.replace(result, verdict="inconclusive", sentence=sentence, lacks_evidence=True)
+    return excuse_outages(result, record, objective, indicator, evaluate)
 
 
 def judge_rollback(record: Record, scenario: Scenario) -> Iterator[Finding]:
@@ -93,12 +77,10 @@ def judge_rollback(record: Record, scenario: Scenario) -> Iterator[Finding]:
                 sentence=f"rollback.verify names the indicator {name!r}, which the scenario does not have",
             )
         else:
-            yield excuse_shortages(
-                record,
-                scenario,
-                _judge_restored_indicator(record, indicator),
-                partial(_judge_restored_indicator, indicator=indicator),
-            )
+            since, until = _rollback_end(record)[0] or 0, observation_end(record)
+            since = max([since, *(point.start for point in observed_points(record, indicator) if point.state == "good")])
+            finding = _judge_restored_indicator(record, indicator)
+            yield excuse_expired_wait(finding, find_causes(record), since=since, until=until)
 
 
 def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
@@ -126,8 +108,6 @@ def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
         verdict, sentence = "inconclusive", f"it is not known whether {name} was good after the rollback: {last.reason}"
     elif last.state == "bad" and (frozen := _find_member_left_paused(record)):
         verdict, sentence = "inconclusive", f"it is not known whether {name} recovers: the rollback left {frozen} paused"
-    elif last.state == "bad" and (unlifted := _find_unlifted_fault(record)):
-        verdict, sentence = "inconclusive", f"it is not known whether {name} recovers: {unlifted.reason}"
     elif last.state == "bad" and _was_wait_cut_short(record, last, indicator):
         verdict, sentence = (
             "inconclusive",
@@ -149,6 +129,7 @@ def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
         hint=missing_metrics_hint(record, indicator.query) if verdict == "inconclusive" else "",
         evidence=seqs,
         indicator=name,
+        lacks_evidence=(verdict == "inconclusive" and (last is None or last.state != "bad")) or UNSET,
     )
 
 
@@ -174,31 +155,6 @@ def _find_member_left_paused(record: Record) -> str:
     states = last[1].members if last is not None and last[1].when == "after" else {}
     targets = (member for window in fault_windows(record) if window.outstanding for member in window.members)
     return next((member for member in targets if member in states and states[member].paused), "")
-
-
-def _find_unlifted_fault(record: Record) -> ExcusedPeriod | None:
-    """Return the time from the first failed revert that left a limit, network rule or custom action in force, or None.
-
-    A revert can also fail because a member or process does not start again, which is the system's own failure.
-    """
-    final = next((event.members for _, event in record.of(ev.FingerprintTaken) if event.when == "after"), None)
-    active = {name for state in (final or {}).values() for name in (*state.layers, *state.conditions)}
-    periods = []
-    for window in fault_windows(record):
-        lifts = any(
-            isinstance(call, Unshape) or (isinstance(call, Lift) and call.condition != "hit-process") for call in window.undo
-        )
-        remains = final is None or any(name.split()[0].rstrip(":") == window.node for name in active)
-        if lifts and remains and (failed := _failed_revert_start(record, window.node)) is not None:
-            reason = f"{window.node} was still active after its revert had failed"
-            periods.append(ExcusedPeriod(start=failed, end=record.entries[-1].t, reason=reason))
-    return min(periods, key=lambda period: period.start, default=None)
-
-
-def _failed_revert_start(record: Record, node: str) -> int | None:
-    """Return when the first revert of a fault began, if one failed. The watchdog may have succeeded later."""
-    failed = any(event.node == node for _, event in record.of(ev.RevertFailed))
-    return next((entry.t for entry, event in record.of(ev.RevertIntended) if failed and event.node == node), None)
 
 
 def _rollback_end(record: Record) -> tuple[int | None, tuple[int, ...]]:

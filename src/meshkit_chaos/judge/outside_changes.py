@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from msgspec import UNSET
 
 from meshkit_chaos.faults import Impose, NamedLever
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import ExcusedPeriod, Record
+from meshkit_chaos.run_journal.completed_run_data import Cause, Record
 from meshkit_chaos.run_journal.gateway_outage_finder import NOTED_WITHIN_NS
 
+_HINT: Final = "use a persistent volume, or no resource limit"
 
-def find_outside_changes(record: Record) -> tuple[ExcusedPeriod, ...]:
+
+def find_outside_changes(record: Record) -> tuple[Cause, ...]:
     """Return a period from each outside change to the end of the run.
 
     Custom actions, and systems that fence their members, use the same APIs as an outsider. In runs with either, only the
@@ -21,16 +25,16 @@ def find_outside_changes(record: Record) -> tuple[ExcusedPeriod, ...]:
         for _, intent in record.of(ev.FaultIntended)
     )
     return tuple(
-        ExcusedPeriod(start=one.outside_at - NOTED_WITHIN_NS, end=record.entries[-1].t, reason=f"{one.where}: {one.message}")
+        Cause.lasting(one.outside_at - NOTED_WITHIN_NS, record.entries[-1].t, f"{one.where}: {one.message}")
         for _, one in record.of(ev.ProblemNoted)
         if one.outside_at is not UNSET and (one.replaced_at is not UNSET or not may_be_intended)
     )
 
 
-def find_replacements(record: Record, *, only_erasing: bool = False) -> tuple[ExcusedPeriod, ...]:
+def find_replacements(record: Record, *, only_erasing: bool = False) -> tuple[Cause, ...]:
     """Return a period from each revert that had to replace a member to the end of the run."""
     return tuple(
-        ExcusedPeriod(start=one.replaced_at, end=record.entries[-1].t, reason=f"{one.where}: {one.message}")
+        Cause.lasting(one.replaced_at, record.entries[-1].t, f"{one.where}: {one.message}", hint=_HINT if one.erased else "")
         for _, one in record.of(ev.ProblemNoted)
         if one.replaced_at is not UNSET and (one.erased or not only_erasing)
     )

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, assert_never
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.indicators import IndicatorPoint
@@ -20,6 +20,7 @@ from meshkit_chaos.judge.abort_and_crash_findings import outcome_of
 from meshkit_chaos.judge.chance_recoveries import account_for_chance
 from meshkit_chaos.judge.indicator_series import describe_bad_values, missing_metrics_hint, to_readings
 from meshkit_chaos.judge.injection_windows import find_injections
+from meshkit_chaos.judge.late_steps import injection_overrun
 from meshkit_chaos.judge.recovery_by_old_pods import account_for_old_pods, had_old_pods
 from meshkit_chaos.judge.recovery_start_points import (
     Origin,
@@ -39,7 +40,6 @@ from meshkit_chaos.judge.recovery_time_estimator import (
     required_sampling_interval,
 )
 from meshkit_chaos.judge.recovery_windows import LaterActions, estimate_in_window, is_interrupted
-from meshkit_chaos.judge.runner_stalls import injection_overrun, revert_delay
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, VerdictName, worst_verdict
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.slo import Indicator, Objective
@@ -158,9 +158,6 @@ def _judge_origin(
     estimate, window_query, readings = windowed.estimate, windowed.query, windowed.readings
     if isinstance(estimate, NoOutageSeen):
         return _no_outage_finding(record, objective, indicator, origin=origin, estimate=estimate, points=points)
-    if objective.type.starts_at == "injection" and estimate.measurement.lo:
-        delay = revert_delay(record, origin.acknowledged, origin.acknowledged + estimate.measurement.lo)
-        estimate = replace(estimate, measurement=structs.replace(estimate.measurement, lo=estimate.measurement.lo - delay))
     relapsed = window_query.cut_short and any(point.state == "bad" and point.end > window_query.ended for point in points)
     result = _measured_finding(objective, origin, estimate, query=window_query, points=points, relapsed=relapsed)
     if result.verdict == "inconclusive" and windowed.ambiguous:
@@ -225,6 +222,7 @@ def objective_finding(
     hint: str = "",
     evidence: tuple[int, ...] = (),
     measured: Measurement | None = None,
+    lacks_evidence: bool = False,
 ) -> Finding:
     """Build a finding about an objective."""
     return Finding(
@@ -237,6 +235,7 @@ def objective_finding(
         indicator=objective.indicator,
         informational=objective.informational,
         measured=measured,
+        lacks_evidence=lacks_evidence or UNSET,
     )
 
 
@@ -271,7 +270,7 @@ def _no_outage_finding(
             f"an outage shorter than {format_duration(estimate.resolution)} cannot be detected; sample more often, or set "
             "`disturbance: optional` if the fault need not cause an outage"
         )
-    return objective_finding(objective, "inconclusive", sentence, hint=hint, evidence=origin.seqs)
+    return objective_finding(objective, "inconclusive", sentence, hint=hint, evidence=origin.seqs, lacks_evidence=True)
 
 
 def _measured_finding(
@@ -296,8 +295,16 @@ def _measured_finding(
             "the indicator turned bad again after a later injection or revert, and this time does not include that outage"
         )
     hints = ["; ".join(notes)] if verdict != "inconclusive" else [_explain_inconclusive(estimate, query, points), *notes]
+    # If the last bad sample is next to the limit, the interval straddles the limit however complete the samples are.
+    has_gaps = (estimate.unknown or estimate.censored == "short") and measurement.lo + query.every < measurement.limit
     return objective_finding(
-        objective, verdict, sentence, hint="; ".join(filter(None, hints)), evidence=origin.seqs, measured=measurement
+        objective,
+        verdict,
+        sentence,
+        hint="; ".join(filter(None, hints)),
+        evidence=origin.seqs,
+        measured=measurement,
+        lacks_evidence=verdict == "inconclusive" and bool(has_gaps),
     )
 
 

@@ -1,25 +1,23 @@
 """Combines the verdicts of repeated runs into one verdict for each scenario and objective.
 
 The rule is: run up to n times, and stop with a failure at the k-th failure or with a pass at the (n-k+1)-th pass. Only passes
-and failures count. Inconclusive and invalid runs are repeated within a small separate budget. A decision is reached after n
-counted runs at the latest; without one, the result is never a pass.
+and failures count, and nothing passes while an excused miss is not cleared.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from math import comb
 from typing import Literal
 
-from meshkit_chaos.judge.host_overload_exemption import EXCUSED
+from meshkit_chaos.judge.excused_misses import Attempt, has_excused_miss, uncleared_misses
 from meshkit_chaos.judge.injection_offset_coverage import summarize_injections
 from meshkit_chaos.judge.verdict_and_finding_types import Repetition, Verdict, VerdictName, worst_verdict
 from meshkit_chaos.scenario.model import Repeats
-from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.text_formatting import format_count, format_duration, format_list
 
-_MAX_EXTRA_RUNS = 2
 _RUNS_PER_UNDECIDED = 4
 """A search for the worst offset tolerates one undecided run in this many."""
 
@@ -38,36 +36,21 @@ class RepeatDecision:
     flaky: bool = False
 
 
-def extra_runs(repeats: Repeats) -> int:
-    """Return how many extra runs may replace runs that neither passed nor failed.
-
-    That is none for a scenario that runs once, and one or two for a repeated scenario.
-    """
-    return min(_MAX_EXTRA_RUNS, repeats.up_to - 1)
-
-
 def decide_repeats(repeats: Repeats, verdicts: Sequence[VerdictName]) -> RepeatDecision:
     """Decide from the verdicts of a scenario's runs so far whether it passed, failed or needs another run.
 
-    ``repeats`` gives the maximum number of runs, and the number of failures that fails the scenario. Runs after the decision
-    are ignored.
+    ``repeats`` gives the maximum number of runs, and the number of failures that fails the scenario.
     """
-    passes_needed = repeats.up_to - repeats.fail_at + 1
-    passes = failures = neither = 0
-    for verdict in verdicts:
-        passes += verdict == "pass"
-        failures += verdict == "fail"
-        neither += verdict not in ("pass", "fail")
-        if failures >= repeats.fail_at:
-            return _final_decision("fail", f"{_format_run_count(failures, passes + failures)} failed", neither)
-        if passes >= passes_needed:
-            sentence = f"{_format_run_count(passes, passes + failures)} passed"
-            return _final_decision(
-                "pass", sentence + (f", {failures} failed: flaky" if failures else ""), neither, flaky=failures > 0
-            )
-        if neither > extra_runs(repeats) or verdict == "not-run":
-            return _open_decision("decided", verdicts, passes, failures)
-    return _open_decision("continue", verdicts, passes, failures)
+    passes, failures = verdicts.count("pass"), verdicts.count("fail")
+    neither = len(verdicts) - passes - failures
+    if failures >= repeats.fail_at:
+        return _final_decision("fail", f"{_format_run_count(failures, passes + failures)} failed", neither)
+    if passes > repeats.up_to - repeats.fail_at:
+        sentence = f"{_format_run_count(passes, passes + failures)} passed"
+        return _final_decision(
+            "pass", sentence + (f", {failures} failed: flaky" if failures else ""), neither, flaky=failures > 0
+        )
+    return _open_decision("decided" if "not-run" in verdicts else "continue", verdicts, passes, failures)
 
 
 def decide_offset_search(verdicts: Sequence[VerdictName]) -> RepeatDecision:
@@ -105,7 +88,7 @@ def _open_decision(
     same = set(verdicts)
     verdict: VerdictName = worst_verdict(same) if len(same) == 1 and not passes and not failures else "inconclusive"
     tally = f"{passes} passed, {failures} failed, {len(verdicts) - passes - failures} neither"
-    sentence = f"`repeats` has no verdict after {format_count(len(verdicts), 'run')}: {tally}"
+    sentence = f"no verdict after {format_count(len(verdicts), 'run')}: {tally}"
     return RepeatDecision(
         state=state,
         verdict=verdict,
@@ -135,30 +118,55 @@ def decide_scenario(
     The scenario gets the worst result, and is decided once one objective has failed or all are decided. A run without a finding
     for an objective (it never began, or its record is damaged) counts with its overall verdict.
     """
-    per_run = [objective_verdicts(run) for run in runs]
-    names = list(dict.fromkeys(name for verdicts in per_run for name in verdicts)) or [""]
     rule = decide_offset_search if offset_search else partial(decide_repeats, repeats)
-    decisions = {
-        name: rule(
-            [verdicts.get(name, _at_best_inconclusive(run.verdict)) for verdicts, run in zip(per_run, runs, strict=True)]
-        )
-        for name in names
-    }
-    return _mention_excused_runs(_combine_decisions(decisions), runs), {
-        name: decision for name, decision in decisions.items() if name
-    }
+    decisions = {name: _decide_objective(rule, *outcomes) for name, outcomes in _outcomes_by_objective(runs).items()}
+    return _combine_decisions(decisions), {name: decision for name, decision in decisions.items() if name}
 
 
-def _mention_excused_runs(decision: RepeatDecision, runs: Sequence[Verdict]) -> RepeatDecision:
-    """Add a note to a pass if some runs missed an objective but did not count, such as on an overloaded machine.
+def offsets_to_clear(runs: Sequence[Verdict]) -> set[int]:
+    """Return the injection offsets at which a scenario's runs have an excused miss that is not cleared."""
+    return {offset for _, attempts in _outcomes_by_objective(runs).values() for offset in uncleared_misses(attempts)}
 
-    Without it, the pass would hide those runs.
-    """
-    excused = sum(any(EXCUSED in one.sentence and not one.informational for one in run.findings) for run in runs)
-    if decision.verdict != "pass" or not excused:
+
+def _outcomes_by_objective(runs: Sequence[Verdict]) -> dict[str, tuple[list[VerdictName], list[Attempt]]]:
+    """Return each objective's verdict and attempt in every run. Without any objective, the name is empty."""
+    per_run = [objective_verdicts(run) for run in runs]
+    outcomes = {}
+    for name in list(dict.fromkeys(name for verdicts in per_run for name in verdicts)) or [""]:
+        verdicts = [own.get(name, _at_best_inconclusive(run.verdict)) for own, run in zip(per_run, runs, strict=True)]
+        attempts = [
+            Attempt(run.moment or 0, passed=verdict == "pass", excused=has_excused_miss(run, name), busy=bool(run.busy))
+            for verdict, run in zip(verdicts, runs, strict=True)
+        ]
+        outcomes[name] = (verdicts, attempts)
+    return outcomes
+
+
+def _decide_objective(
+    rule: Callable[[Sequence[VerdictName]], RepeatDecision], verdicts: Sequence[VerdictName], attempts: Sequence[Attempt]
+) -> RepeatDecision:
+    """Apply the rule for repeated runs to one objective. The passes that clear one excused miss count as a single pass."""
+    counted = [
+        verdict
+        for index, (verdict, attempt) in enumerate(zip(verdicts, attempts, strict=True))
+        if verdict != "pass" or attempt.offset not in uncleared_misses(attempts[: index + 1])
+    ]
+    decision, uncleared = rule(counted), uncleared_misses(attempts)
+    if decision.verdict == "fail" or not any(attempt.excused for attempt in attempts):
         return decision
-    note = f"not counted: {format_count(excused, 'run')} that missed an objective because of possible trouble in the test setup"
-    return replace(decision, sentence=f"{decision.sentence}; {note}")
+    if not uncleared:
+        passes = format_count(verdicts.count("pass"), "run")
+        return (
+            replace(decision, sentence=f"{passes} passed, which cleared an excused miss")
+            if decision.verdict == "pass" and not decision.flaky
+            else decision
+        )
+    offsets = format_list(format_duration(offset) for offset in uncleared if offset)
+    sentence = (
+        f"an excused miss{offsets and f' at offset {offsets}'} is not cleared: it needs one pass on a quiet machine, or "
+        f"{max(uncleared.values())} on a busy one"
+    )
+    return RepeatDecision(state="continue", verdict="inconclusive", sentence=sentence)
 
 
 def _at_best_inconclusive(verdict: VerdictName) -> VerdictName:

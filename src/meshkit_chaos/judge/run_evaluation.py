@@ -18,9 +18,11 @@ from meshkit_chaos.judge.failed_starts import judge_failed_starts
 from meshkit_chaos.judge.failures_before_invalid_faults import keep_earlier_failures
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID, is_fault_free, judge_control_run, judge_fault_free_run
 from meshkit_chaos.judge.final_environment_state import TORN_DOWN_HINT, determine_environment_state, judge_environment
-from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID, excuse_shortages, judge_machine_resources
+from meshkit_chaos.judge.machine_finding import MACHINE_RESOURCES_ID, judge_machine_resources
+from meshkit_chaos.judge.machine_load import was_busy
 from meshkit_chaos.judge.objective_evaluation_dispatch import judge_objective, judge_rollback
 from meshkit_chaos.judge.run_validity_checks import (
+    STEADY_STATE_ID,
     judge_fault_effects,
     judge_not_run,
     judge_prerequisites,
@@ -53,7 +55,8 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
     versions = record.last(ev.VersionsIdentified)
     measured = without_later_recovery(record)
     evaluate = partial(_collect_findings, scenario=chosen)
-    findings = _add_machine_finding(measured, keep_earlier_failures(measured, tuple(evaluate(measured)), evaluate))
+    machine = _run_guarded(MACHINE_RESOURCES_ID, "assumption", partial(judge_machine_resources, measured))
+    findings = (*keep_earlier_failures(measured, tuple(evaluate(measured)), evaluate), *machine)
     findings = findings if measured is record else _update_after_recovery(findings, record)
     return Verdict(
         run=started.run,
@@ -82,6 +85,7 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
         moment=started.plan.moment.ns if started.plan.injection_window.ns or started.plan.moment.ns else None,
         spread=started.plan.injection_window.ns or None,
         aimed=started.plan.aimed,
+        busy=was_busy(measured) or UNSET,
     )
 
 
@@ -150,12 +154,12 @@ def _collect_findings(record: Record, scenario: Scenario) -> Iterator[Finding]:
         if is_fault_free(record):
             yield from _run_guarded(FAULT_FREE_ID, "assumption", partial(judge_fault_free_run, record))
         else:
-            yield from _run_guarded("steady-state-held", "assumption", partial(judge_steady_state, record, scenario))
-            yield from _run_guarded(
-                "fault-bit",
-                "assumption",
-                partial(judge_control_run if _is_control_run(record) else judge_fault_effects, record),
-            )
+            effects = judge_control_run if _is_control_run(record) else judge_fault_effects
+            for finding in (
+                *_run_guarded(STEADY_STATE_ID, "assumption", partial(judge_steady_state, record, scenario)),
+                *_run_guarded("fault-bit", "assumption", partial(effects, record)),
+            ):
+                yield finding if finding.verdict == "pass" else structs.replace(finding, lacks_evidence=True)
     yield from _judge_execution(record)
     if never_began is None:
         yield from _run_guarded("rollback-verified", "environment", partial(judge_rollback, record, scenario))
@@ -187,15 +191,6 @@ def _is_control_run(record: Record) -> bool:
     return record.started is not None and record.started.control
 
 
-def _add_machine_finding(record: Record, others: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Return the findings plus one on whether the test machine had enough CPU, memory and disk.
-
-    That one names the other findings that a shortage may have affected.
-    """
-    findings = tuple(others)
-    return (*findings, *_run_guarded(MACHINE_RESOURCES_ID, "assumption", partial(judge_machine_resources, record, findings)))
-
-
 def _judge_execution(record: Record) -> Iterator[Finding]:
     """Yield the findings on the run's outcome, missing steps, member deaths, tool problems and environment state."""
     yield from _run_guarded("completed", "outcome", lambda: [judge_outcome(record)])
@@ -216,17 +211,13 @@ def _judge_objectives(record: Record, scenario: Scenario) -> Iterator[Finding]:
 
 
 def _judge_objective_by_id(record: Record, scenario: Scenario, name: str) -> list[Finding]:
-    """Evaluate the named objective, and correct the result for known weaknesses of the measurement.
-
-    These are probes that only open a TCP connection, outages that no objective evaluates, and resource shortages of the test
-    machine.
-    """
+    """Evaluate the named objective, and withdraw a pass that rests on a TCP connect probe or on an unevaluated outage."""
     findings = []
     for objective in (one for one in scenario.objectives if one.id == name):
         judge = partial(judge_objective, objective=objective, scenario=scenario)
         result = discount_connect_only_probes(record, scenario, objective, result=judge(record), judge=judge)
         result = account_for_unevaluated_outages(record, scenario, objective, result)
-        findings.append(_add_scenario_description(excuse_shortages(record, scenario, result, judge), scenario))
+        findings.append(_add_scenario_description(result, scenario))
     return findings
 
 

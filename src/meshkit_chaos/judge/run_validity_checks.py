@@ -31,6 +31,7 @@ from meshkit_chaos.slo import Duration, Indicator
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_share
 
 SCHEMA = 1
+STEADY_STATE_ID = "steady-state-held"
 _MIN_ROUNDS = 2
 _RESTARTED_HINT = (
     "something restarted the member, such as a deployment, a liveness probe or its process manager; shorten the hold or use "
@@ -97,16 +98,16 @@ def judge_steady_state(record: Record, scenario: Scenario) -> Iterator[Finding]:
     span = _baseline_span(record)
     if span is None:
         yield assumption_finding(
-            "steady-state-held", "inconclusive", "the run ended before its baseline, so no steady state was observed"
+            STEADY_STATE_ID, "inconclusive", "the run ended before its baseline, so no steady state was observed"
         )
         return
     if not scenario.steady_state.indicators:
-        yield assumption_finding("steady-state-held", "inconclusive", "the scenario's steady state has no indicators")
+        yield assumption_finding(STEADY_STATE_ID, "inconclusive", "the scenario's steady state has no indicators")
     for name in scenario.steady_state.indicators:
         indicator = next((known for known in scenario.indicators if known.name == name), None)
         if indicator is None:
             yield assumption_finding(
-                f"steady-state-held-{name}", "inconclusive", f"the steady state names the unknown indicator {name!r}"
+                f"{STEADY_STATE_ID}-{name}", "inconclusive", f"the steady state names the unknown indicator {name!r}"
             )
         else:
             yield _judge_steady_indicator(record, scenario, indicator, span)
@@ -147,7 +148,7 @@ def _judge_steady_indicator(record: Record, scenario: Scenario, indicator: Indic
     if verdict == "invalid" and share:
         hint = "; ".join(filter(None, (hint, FAULT_FREE_HINT + format_fault_free_scenario(indicator.name))))
     return assumption_finding(
-        f"steady-state-held-{indicator.name}", verdict, sentence, evidence, hint=hint, indicator=indicator.name
+        f"{STEADY_STATE_ID}-{indicator.name}", verdict, sentence, evidence, hint=hint, indicator=indicator.name
     )
 
 
@@ -267,8 +268,7 @@ def _judge_fault_effect(record: Record, node: InjectNode, window: FaultWindow | 
         sentence = f"the fault {window.fault} ({node.id}) is unknown here, so the run cannot be evaluated"
         hint = "install its plug-in, or the version of meshkit-chaos that recorded the run"
         return assumption_finding(name, "inconclusive", sentence, evidence, hint=hint)
-    counts_impact = CATALOGUE[window.fault].toll is not None  # its effect is determined at its end
-    if window.silences and not counts_impact and (ended := _find_lost_effects(record, window)):
+    if ended := find_lost_effects(record, window):
         detail = format_list(
             f"{event.member} after {format_duration(entry.t - window.injected)}: {event.detail}" for entry, event in ended
         )
@@ -323,8 +323,10 @@ def _impact_may_be_missed(record: Record, window: FaultWindow) -> bool:
     return any(event.state == "bad" and window.intended <= entry.t <= window.revert_intended for entry, event in changes)
 
 
-def _find_lost_effects(record: Record, window: FaultWindow) -> list[tuple[ev.Entry, ev.EffectObserved]]:
+def find_lost_effects(record: Record, window: FaultWindow) -> list[tuple[ev.Entry, ev.EffectObserved]]:
     """Return the observations in which a fault's effect on a member was gone again before the revert."""
+    if window.fault not in CATALOGUE or not window.silences or CATALOGUE[window.fault].toll is not None:
+        return []  # the effect of a fault with a toll is determined at its end
     observations = [(entry, event) for entry, event in record.of(ev.EffectObserved) if event.node == window.node]
     first_effect = {event.member: entry.seq for entry, event in reversed(observations) if event.bit}
     return [

@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.abort_and_crash_findings import outcome_of
@@ -136,7 +136,7 @@ def judge_stay(record: Record, objective: Objective, indicator: Indicator) -> Fi
         "injection or revert took effect, which the runner could not measure precisely enough"
     )
     hint = "use `always`, which covers the injection too; if the machine was busy, another run may also decide it"
-    return structs.replace(alternative, verdict="inconclusive", sentence=sentence, hint=hint)
+    return structs.replace(alternative, verdict="inconclusive", sentence=sentence, hint=hint, lacks_evidence=True)
 
 
 def _lies_within(inner: Sequence[PhaseSpan], outer: Sequence[PhaseSpan]) -> bool:
@@ -569,4 +569,7 @@ def _build_stay_finding(
             "the samples are too far apart to show whether the limit was met; unless the runner was stalled, sample more often"
         )
     result = objective_finding(objective, verdict, sentence, hint="; ".join(hints), evidence=tuple(span.seq for span in spans))
-    return structs.replace(result, share=share)
+    has_gaps = (
+        verdict == "inconclusive" and share.bad <= share.allowed * share.observed and (share.unknown or not share.longest)
+    )
+    return structs.replace(result, share=share, lacks_evidence=bool(has_gaps) or UNSET)

@@ -22,6 +22,11 @@ _TOLERATED_ROUNDS: Final = 2
 _TIMEOUT_SHARE: Final = 0.99
 
 
+def is_good_without_answers(indicator: Indicator) -> bool:
+    """Return whether an indicator only limits how many members pass a probe, so that a missing answer cannot make it bad."""
+    return bool(_COUNT_QUERY.fullmatch(indicator.query)) and indicator.band.assess(0) == "good"
+
+
 def describe_unanswered_probe(record: Record, indicator: Indicator, points: Sequence[IndicatorPoint], tolerate_ns: int) -> str:
     """Return why an invariant that counts a probe's successes may have been violated unseen, or an empty string.
 

@@ -96,9 +96,13 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     hint = _add_final_read_advice(_build_hint(record, workload, result, verdict), workload, verdict, doubt, has_loss=bool(lost))
     if verdict == "inconclusive" and (record.first(ev.SignalReceived) or record.crashed):
         hint = ""  # the interruption caused the missing evidence
-    return build(
+    finding = build(
         verdict=verdict, sentence=f"{name}: {sentence}", hint=hint, evidence=tuple(seq for seq, _ in ends), history=facts
     )
+    is_suspect = (
+        result.anomalies or disagreement or not any(read for _, read in ends) or _find_unreadable_values(record, workload)
+    )
+    return structs.replace(finding, lacks_evidence=True) if verdict == "inconclusive" and not is_suspect else finding
 
 
 def _add_final_read_advice(hint: str, workload: Workload, verdict: VerdictName, doubt: str, *, has_loss: bool) -> str:

@@ -21,6 +21,7 @@ from meshkit_chaos.report.scenario_row_key_facts import (
     explain_scenario_verdict,
     find_key_measurement,
     find_scenario_hint,
+    list_attempts,
     list_noted_problems,
     list_tolerated_violations,
 )
@@ -170,24 +171,27 @@ def _build_row(repetition: Repetition, *, invocation: InvocationVerdict) -> _Row
     measured = f"{format_measurement(chosen.measured)} (limit {format_limit(chosen.measured)})" if chosen else ""
     label = VERDICT_LABELS[repetition.verdict].lower() + (" (flaky)" if repetition.flaky else "")
     reason, hint = one_line(explain_scenario_verdict(repetition, runs)), one_line(find_scenario_hint(repetition, runs))
-    reason = "\n".join([reason, *_describe_other_objectives(runs, shown=reason, failed=repetition.verdict == "fail")])
+    reason = "\n".join([reason, *map(one_line, list_attempts(runs))])
+    reason = "\n".join([reason, *_describe_other_objectives(repetition, runs, shown=reason)])
     reason += "".join(f"\nallowed: {one_line(violation)}" for violation in list_tolerated_violations(runs))
     reason += "".join(f"\nnote: {one_line(problem)}" for problem in list_noted_problems(runs))
     return repetition.verdict, label, one_line(repetition.scenario), measured, reason, hint
 
 
-def _describe_other_objectives(runs: Sequence[Verdict], *, shown: str, failed: bool) -> list[str]:
+def _describe_other_objectives(repetition: Repetition, runs: Sequence[Verdict], *, shown: str) -> list[str]:
     """Return a line for each objective that the text ``shown`` leaves out, if it did not pass or it allowed a data loss.
 
-    Otherwise a slow recovery would hide a data loss, or that the data could not be checked. Unless the scenario ``failed``,
-    only workloads are reported. So are a workload that passed without testing everything, and a member's failed start.
+    Otherwise a slow recovery would hide a data loss, or that the data could not be checked. Unless the scenario failed,
+    only workloads and excused misses are reported. So are a workload that passed without testing everything, and a
+    member's failed start.
     """
     lines: dict[str, str] = {}
     findings = [one for run in runs for one in run.findings if one.about == "objective" and not one.informational]
     for verdict, label in (("fail", "also failed"), ("inconclusive", "inconclusive"), ("pass", "allowed")):
         for finding in (one for one in findings if one.verdict == verdict):
             history = finding.history
-            if (history and history.anomalies) or (verdict != "pass" and (failed or history)):
+            is_open = verdict == "fail" or (verdict != "pass" and repetition.objectives.get(finding.id) != "pass")
+            if (history and history.anomalies) or (is_open and (repetition.verdict == "fail" or history or finding.excused)):
                 lines.setdefault(finding.id, f"{label}: {one_line(finding.sentence)}")
     for finding in (one for one in findings if one.verdict == "pass" and one.history and one.history.untested):
         lines.setdefault(finding.id, f"note: {one_line(finding.sentence)}")

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.judge.host_resource_shortages import (
+from meshkit_chaos.judge.machine_load import (
     OTHERS_CPU_THRESHOLD,
     PRESSURE_THRESHOLDS,
     MachineUsage,
@@ -38,7 +38,7 @@ def _build_plots(record: Record, samples: tuple[MachineUsage, ...]) -> Iterator[
         query="percentage of CPU time used by other processes or taken by the host",
         band=Band("<", 100 * OTHERS_CPU_THRESHOLD),
         points=_build_points(record, samples, "processor", lambda sample: sample.others + sample.stolen),
-        description="bad while this delayed the members",
+        description="bad while this left too little for the members",
     )
     resource: Resource
     for resource in ("memory", "disk"):

@@ -14,6 +14,7 @@ from meshkit_chaos.report.scenario_row_key_facts import (
     explain_scenario_verdict,
     find_key_measurement,
     find_scenario_hint,
+    list_attempts,
     list_noted_problems,
     list_tolerated_violations,
 )
@@ -169,11 +170,11 @@ def _escape_cell(text: str, width: int = _MAX_CELL_LENGTH) -> str:
 
 
 def _details_section(repetition: Repetition, *, invocation: InvocationVerdict, file: str, env_option: str) -> str:
-    """Return the Markdown section with a scenario's runs and findings, or "" if it passed and is not flaky."""
-    if repetition.verdict == "pass" and not repetition.flaky:
+    """Return the Markdown section with a scenario's runs and findings, or "" if all of them passed."""
+    runs = _runs_of(invocation, repetition)
+    if repetition.verdict == "pass" and not repetition.flaky and not list_attempts(runs):
         return ""
     name = markdown_code(truncate(one_line(repetition.scenario), 80))
-    runs = _runs_of(invocation, repetition)
     lines = [f"### {VERDICT_SYMBOLS[repetition.verdict]} {_escape_cell(repetition.title)} {name}"]
     lines += [
         "",

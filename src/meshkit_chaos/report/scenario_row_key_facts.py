@@ -9,7 +9,7 @@ from msgspec import Struct
 from meshkit_chaos.judge.stay_within_threshold_objectives import TOLERATED
 from meshkit_chaos.judge.unevaluated_outage_hint import UNEVALUATED_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Repetition, Verdict
-from meshkit_chaos.report.shared_labels_and_formats import URGENCY, explain_run_verdict, find_run_hint, limit_usage
+from meshkit_chaos.report.shared_labels_and_formats import explain_run_verdict, find_run_hint, limit_usage
 
 
 class KeyMeasurement(Struct, frozen=True):
@@ -25,27 +25,21 @@ class KeyMeasurement(Struct, frozen=True):
 
 
 def find_key_measurement(repetition: Repetition, runs: Iterable[Verdict]) -> KeyMeasurement | None:
-    """Return the measured finding that best explains a scenario's verdict, or None if there is none.
+    """Return the recovery time of the objective that decided a scenario, or None if that objective measured none.
 
-    It is the most urgent one and, among equals, the one that uses the largest share of its limit.
+    Another objective's time would read as the reason for the verdict. Of several, the one that uses the largest share of its
+    limit is chosen.
     """
-    candidates = [(run, f, f.measured) for run in runs for f in run.findings if f.measured is not None and not f.informational]
-    if not candidates:
-        return None
-
-    def rank(item: tuple[Verdict, Finding, Measurement]) -> tuple[bool, int, float]:
-        """Return the sort key for choosing the measurement that best explains a scenario's verdict.
-
-        A finding with the scenario's verdict comes first, then the most urgent, then the one that uses the largest share of its
-        limit.
-        """
-        _, finding, _ = item
-        return finding.verdict != repetition.verdict, URGENCY[finding.verdict], -limit_usage(finding)
-
-    run, finding, measured = min(candidates, key=rank)
-    if repetition.verdict == "fail" and finding.verdict != "fail":
-        return None  # another objective's time would read as the cause of the failure
-    return KeyMeasurement(finding, measured, run, len(candidates))
+    findings = [(run, finding) for run in runs for finding in run.findings if not finding.informational]
+    deciding = [
+        (run, finding)
+        for run, finding in findings
+        if finding.verdict == repetition.verdict == repetition.objectives.get(finding.id, repetition.verdict)
+    ]
+    deciding = [(run, finding) for run, finding in deciding if finding.excused] or deciding
+    count = sum(finding.measured is not None for _, finding in findings)
+    candidates = (KeyMeasurement(finding, finding.measured, run, count) for run, finding in deciding if finding.measured)
+    return max(candidates, key=lambda candidate: limit_usage(candidate.finding), default=None)
 
 
 def explain_scenario_verdict(repetition: Repetition, runs: Sequence[Verdict]) -> str:
@@ -57,6 +51,17 @@ def explain_scenario_verdict(repetition: Repetition, runs: Sequence[Verdict]) ->
     only = runs[0] if len(runs) == len(repetition.runs) == 1 else None
     why = explain_run_verdict(only) if only and only.verdict == repetition.verdict else repetition.sentence
     return f"{why}; {repetition.struck.sentence}" if repetition.struck is not None else why
+
+
+def list_attempts(runs: Sequence[Verdict]) -> list[str]:
+    """Describe every run of a scenario, if it has several and one of them was undecided. Equal results share a line."""
+    if len(runs) < 2 or all(run.verdict in ("pass", "fail") for run in runs):
+        return []
+    numbers: dict[str, list[str]] = {}
+    for number, run in enumerate(runs, 1):
+        reason = (" on a busy machine" if run.busy else "") if run.verdict == "pass" else f": {explain_run_verdict(run)}"
+        numbers.setdefault(run.verdict + reason, []).append(str(number))
+    return [f"run{'s' * (len(own) > 1)} {', '.join(own)}: {result}" for result, own in numbers.items()]
 
 
 def find_scenario_hint(repetition: Repetition, runs: Iterable[Verdict]) -> str:

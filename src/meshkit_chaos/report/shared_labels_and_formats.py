@@ -12,7 +12,7 @@ from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
 from meshkit_chaos.judge.final_environment_state import REPAIR_HINT, TORN_DOWN_HINT
-from meshkit_chaos.judge.host_overload_exemption import MACHINE_RESOURCES_ID
+from meshkit_chaos.judge.machine_finding import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.recovery_objectives import HOLD_LONGER
 from meshkit_chaos.judge.verdict_and_finding_types import (
     EnvironmentName,
@@ -145,7 +145,7 @@ def _deciding_findings(verdict: Verdict) -> list[Finding]:
         return causes + [finding for finding in found if finding not in causes]
     if verdict.verdict == "inconclusive" and verdict.outcome in ("aborted", "crashed"):
         return sorted(found, key=lambda finding: finding.about != "outcome")
-    return sorted(found, key=lambda finding: -limit_usage(finding)) if verdict.verdict == "fail" else found
+    return sorted(found, key=lambda finding: (not finding.excused, -limit_usage(finding)))
 
 
 def limit_usage(finding: Finding) -> float:
@@ -157,17 +157,19 @@ def limit_usage(finding: Finding) -> float:
 
 
 def find_run_hint(verdict: Verdict) -> str:
-    """Return the first troubleshooting hint for a run that did not pass, followed by any hint about an overloaded host.
+    """Return the first troubleshooting hint for a run that did not pass, and the machine's load if evidence is missing.
 
     A hint from any finding but the main one is prefixed with that finding's sentence.
     """
     findings = _deciding_findings(verdict) if verdict.verdict != "pass" else []
-    hints: dict[bool, str] = {}
-    for finding in findings:
-        if hint := finding.hint.partition(FAULT_FREE_HINT)[0].rstrip("; "):
-            text = hint if finding is findings[0] else f"{finding.sentence}: {hint}"
-            hints.setdefault(finding.id == MACHINE_RESOURCES_ID, text)
-    return "; also, ".join(hints[is_about_load] for is_about_load in sorted(hints))
+    hints = [
+        hint if finding is findings[0] else f"{finding.sentence}: {hint}"
+        for finding in findings
+        if (hint := finding.hint.partition(FAULT_FREE_HINT)[0].rstrip("; "))
+    ][:1]
+    if findings and findings[0].lacks_evidence:
+        hints += (f"{one.sentence}: {one.hint}" for one in verdict.findings if one.id == MACHINE_RESOURCES_ID and one.hint)
+    return "; also, ".join(hints)
 
 
 def explain_run_verdict(verdict: Verdict) -> str:

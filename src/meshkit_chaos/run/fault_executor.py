@@ -67,6 +67,8 @@ _ROLE_CHECK_TIMEOUT: Final = Duration(500 * 10**6)
 _READY_CHECK_TIMEOUT: Final = Duration(10**9)
 _EFFECT_TIMEOUT_NS: Final = 10**9
 _EFFECT_POLL_INTERVAL_S: Final = 0.02
+_START_ALLOWANCE_NS: Final = 5 * 10**9
+"""The time to launch a member before the wait for its readiness begins."""
 _RETRY_INTERVAL_S: Final = 0.2
 _OBSERVE_TIMEOUT_S: Final = 1.0
 _FINAL_OBSERVE_TIMEOUT_S: Final = 3.0
@@ -579,15 +581,17 @@ class FaultExecutor:
         on_start = partial(self._record_start, node) if was_down else None
         timed = () if command.at_once else _without_early_starts(injection, calls, states)
         began, first_start, crashed = self._clock.monotonic_ns(), None, set[str]()
+        ready_by = began + self._time_to_become_ready(calls)
         with self._active.changing(members):
             while time_left:  # time in which the runner was stalled does not count against the limit
                 until, stalled = self._clock.monotonic_ns() + time_left, self.stalls.total
-                self._emit(ev.RevertIntended(node=node, members=members, calls=calls, deadline=until), sync=True)
+                self._emit(ev.RevertIntended(node=node, members=members, calls=calls, deadline=max(until, ready_by)), sync=True)
                 while True:
                     tries += 1
                     crashed |= await self._find_crashed(injection) if problem else set()
                     async with detect_start(self._environment, self._clock, timed, on_slow_start=on_start) as running:
-                        problem = await self._try_undo(injection, calls, until=until, last_error=problem)
+                        limit = max(until, ready_by) if tries == 1 else until
+                        problem = await self._try_undo(injection, calls, until=limit, last_error=problem)
                     if tries > 1:  # an earlier try may have started the members
                         running.not_before = None
                     if first_start is None and was_down and running.since_after(began):
@@ -611,6 +615,11 @@ class FaultExecutor:
         if isinstance(hit := injection.proof.condition, ProcessHit) and hit.act != "pause" and not was_down:
             started.not_before, started.since = None, began  # so is the time that its supervisor takes
         self._emit(ev.RevertDone(node=node, running=started.since, starting=started.not_before), sync=True)
+
+    def _time_to_become_ready(self, calls: tuple[LeverCall, ...]) -> int:
+        """Return the ns that the starts among the calls must get. Less would hide a member that never becomes ready."""
+        checks = (self._plan.environment.readiness_check_of(call.member) for call in calls if isinstance(call, Start))
+        return max((check.within.ns + _START_ALLOWANCE_NS for check in checks if check is not None), default=0)
 
     def _record_start(self, node: str, running: int) -> None:
         """Record a start now, so that a missed limit is still known if the runner is killed while it waits."""

@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import TypeVar, cast
+from typing import Literal, TypeVar, cast
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -21,13 +21,28 @@ E = TypeVar("E")
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExcusedPeriod:
-    """A period in which bad samples are not attributed to the system under test, with the reason."""
+CauseKind = Literal["setup", "silence", "load"]
+
+
+@dataclass(frozen=True, slots=True)
+class Cause:
+    """Trouble in the test setup that applied from ``start`` to ``end``, and can have cost the system up to ``cost`` ns.
+
+    Its ``kind`` is ``silence`` if a busy machine kept members from answering, and ``load`` if it may have slowed members that
+    did answer.
+    """
 
     start: int
     end: int
+    cost: int
     reason: str
+    kind: CauseKind = "setup"
+    hint: str = ""
+
+    @classmethod
+    def lasting(cls, start: int, end: int, reason: str, kind: CauseKind = "setup", hint: str = "") -> Cause:
+        """Return a cause that can have cost all of the time in which it applied."""
+        return cls(start, end, end - start, reason, kind, hint)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,7 +50,7 @@ class Record:
     """The journal entries and samples of one run.
 
     ``damage``: messages about the parts that could not be read. ``digest``: the SHA-256 of the journal's bytes. ``excused``:
-    periods in which bad samples count as unknown; the evaluation sets these, and they are not recorded. ``histories``: each
+    the ticks at which bad samples count as unknown; the evaluation sets these, and they are not recorded. ``histories``: each
     workload's operations, in Jepsen's JSON shape.
     """
 
@@ -44,7 +59,7 @@ class Record:
     histories: Mapping[str, bytes] = field(default_factory=dict)
     damage: tuple[str, ...] = ()
     digest: str = ""
-    excused: tuple[ExcusedPeriod, ...] = ()
+    excused: frozenset[int] = frozenset()
     _cache: dict[str, object] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     def cached(self, key: str, compute: Callable[[], T]) -> T:

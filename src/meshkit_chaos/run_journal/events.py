@@ -454,8 +454,8 @@ class SecretLeaked(Event, frozen=True, kw_only=True, tag="secret.leaked"):
 class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     """The tool, a plug-in or a service had a problem, and the run continued. If something outside the run changed the system,
     ``outside_at`` is the time at which that was noticed, and the run cannot pass. If a revert had to replace a working
-    member or erase its data, or a kill was harsher than a crash, ``replaced_at`` is the time of that, and later
-    failures are inconclusive. Both are set if the replacement may have hidden a failure.
+    member or erase its data, ``replaced_at`` is the time of that, and later misses are excused. Both are set if the
+    replacement may have hidden a failure. ``delays`` is a period by which the platform can have prolonged an outage.
     With ``ends_observation``, the run only waits for health checks from now on, and later samples are not evaluated.
     With ``rules_out_pass``, the run is at best inconclusive.
     """
@@ -467,6 +467,7 @@ class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     erased: bool | UnsetType = UNSET
     ends_observation: bool | UnsetType = UNSET
     rules_out_pass: bool | UnsetType = UNSET
+    delays: tuple[int, int] | UnsetType = UNSET
 
 
 STALL_CHECK_NS: Final = 100 * 10**6

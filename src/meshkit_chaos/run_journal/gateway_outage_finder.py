@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.run_journal.completed_run_data import ExcusedPeriod, Record
+from meshkit_chaos.run_journal.completed_run_data import Cause, Record
 from meshkit_chaos.run_journal.events import GatewaySlow, ProblemNoted
 
 GATEWAY: Final = "the way to the members"
@@ -15,14 +15,13 @@ PING_INTERVAL_NS: Final = 500 * 10**6
 """The pause between two pings of the gateway."""
 
 
-def find_gateway_outages(record: Record) -> tuple[ExcusedPeriod, ...]:
-    """Return a period for each outage of the gateway, the server through which the members are reached.
-
-    Bad samples in these periods are not blamed on the system under test. Each lasts until the end of the run, because the
-    outage may have taken members down too, or kept a fault active for longer than planned.
-    """
+def find_gateway_outages(record: Record) -> tuple[Cause, ...]:
+    """Return each outage of the gateway. It lasts until the next ping that was answered, or else to the end of the run."""
+    answers = [entry.t for entry, _ in record.of(GatewaySlow)]
     return tuple(
-        ExcusedPeriod(start=entry.t - NOTED_WITHIN_NS, end=record.entries[-1].t, reason=event.message)
+        Cause.lasting(
+            entry.t - NOTED_WITHIN_NS, next((t for t in answers if t >= entry.t), record.entries[-1].t), event.message
+        )
         for entry, event in record.of(ProblemNoted)
         if event.where == GATEWAY
     )

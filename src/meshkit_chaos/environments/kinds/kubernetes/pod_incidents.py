@@ -15,6 +15,8 @@ from meshkit_chaos.environments.kinds.kubernetes.member_pods import SIGKILL_EXIT
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.run_journal.events import ProblemNoted
 
+_EXIT_REPORT_S: Final = 2
+"""How long after its preStop hook a dead pod can still be listed as ready."""
 _CHECK_EVERY_S: Final = 1
 
 
@@ -57,11 +59,10 @@ class PodIncidents:
         self._notes.setdefault((where, message), ProblemNoted(where=where, message=message, outside_at=now, replaced_at=now))
 
     def note_delayed_kill(self, pod: MemberPod) -> None:
-        """Report that a kill is harsher than a real crash, so that the system is not blamed for the outage."""
-        where, message = f"pod {pod.name}", describe_delayed_kill(pod)
-        self._notes.setdefault(
-            (where, message), ProblemNoted(where=where, message=message, replaced_at=SystemClock().monotonic_ns())
-        )
+        """Report how much longer than after a real crash a killed pod can stay in its Services."""
+        where, message, now = f"pod {pod.name}", describe_delayed_kill(pod), SystemClock().monotonic_ns()
+        delays = (now, now + (pod.pre_stop_sleep_s + _EXIT_REPORT_S) * 10**9)
+        self._notes.setdefault((where, message), ProblemNoted(where=where, message=message, delays=delays))
 
     def note_frozen_probes(self, pod: MemberPod) -> None:
         """Report the risk of a helper that cannot distinguish a member's processes from those of its probes."""
@@ -159,7 +160,7 @@ class PodIncidents:
 def describe_delayed_kill(pod: MemberPod) -> str:
     return (
         f"holding the container {pod.container} down runs its preStop sleep, so the dead pod stays ready for up to "
-        f"{pod.pre_stop_sleep_s}s and a missed objective is inconclusive; use `restart` to measure a real crash"
+        f"{pod.pre_stop_sleep_s}s, which can excuse a miss of that size; use `restart` to measure a real crash"
     )
 
 

@@ -14,7 +14,8 @@ from typing import Final, Literal
 
 from meshkit_chaos.faults import CATALOGUE, LeverName
 from meshkit_chaos.promql.series_and_storage_types import Series, label
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
 from meshkit_chaos.run_journal.host_metric_names import (
     CPU_SECONDS,
     DISK_BYTES,
@@ -27,6 +28,8 @@ from meshkit_chaos.run_journal.host_metric_names import (
 
 Resource = Literal["processor", "memory", "disk"]
 
+RESOURCE_NAMES: Final[Mapping[Resource, str]] = {"processor": "CPU", "memory": "memory", "disk": "disk I/O"}
+BUSY_HINT: Final = "run again when the machine is less busy, or on a larger machine"
 STEAL_THRESHOLD: Final = 0.10
 """The share of CPU steal time that affects a service that responds within milliseconds."""
 OTHERS_CPU_THRESHOLD: Final = 0.25
@@ -36,10 +39,10 @@ SUSTAINABLE_CPU_SHARE: Final = 0.5
 CPU_WAIT_THRESHOLD: Final = 0.25
 """The share of time that a member must wait for a CPU to respond late."""
 IDLE_THRESHOLD: Final = 0.10
-"""The share of idle CPU time above which there is no shortage, if the members' waiting time is not measured."""
+"""The share of idle CPU time up to which the CPUs count as fully used."""
 LOW_MEMORY_THRESHOLD: Final = 0.10
 """The share of free or reclaimable memory below which memory is scarce."""
-PRESSURE_THRESHOLDS: Final[Mapping[Resource, float]] = {"processor": 0.2, "memory": 0.1, "disk": 0.5}
+PRESSURE_THRESHOLDS: Final[Mapping[Resource, float]] = {"memory": 0.1, "disk": 0.5}
 """The share of time that processes must wait for each resource for it to count as short."""
 _WAITS_CAUSED: Final[Mapping[LeverName, tuple[Resource, ...]]] = {
     "limit-cpu": ("processor",),
@@ -81,32 +84,35 @@ class MachineUsage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shortage:
-    """A period in which the machine was short of a resource that other programs used."""
+    """A measuring interval in which other programs used up a resource, and for how many ns members can have waited for it."""
 
     resource: Resource
     start: int
     end: int
+    wait: int
     reason: str
 
 
 def find_shortages(record: Record) -> tuple[Shortage, ...]:
-    """Return the machine's resource shortages during a run, with consecutive intervals merged."""
-    return record.cached("shortages", lambda: tuple(_merge_shortages(record)))
+    """Return the machine's resource shortages during a run. The result is cached."""
+    return record.cached(
+        "shortages",
+        lambda: tuple(
+            Shortage(
+                resource=resource, start=use.start, end=use.end, wait=round(min(share, 1) * (use.end - use.start)), reason=why
+            )
+            for use in machine_usage(record)
+            for resource, share, why in _detect_shortages(use, limited=_limited_resources(record, use))
+        ),
+    )
 
 
-def _merge_shortages(record: Record) -> Iterator[Shortage]:
-    """Yield the shortages of each resource, merging consecutive measuring intervals."""
-    latest: dict[Resource, Shortage] = {}
-    for usage in machine_usage(record):
-        for resource, reason in _detect_shortages(usage, limited=_limited_resources(record, usage)):
-            last = latest.get(resource)
-            if last is not None and last.end == usage.start:
-                latest[resource] = Shortage(resource=resource, start=last.start, end=usage.end, reason=last.reason)
-                continue
-            if last is not None:
-                yield last
-            latest[resource] = Shortage(resource=resource, start=usage.start, end=usage.end, reason=reason)
-    yield from latest.values()
+def was_busy(record: Record) -> bool:
+    """Return whether the machine was short of a resource, or the runner was stalled, between deployment and teardown."""
+    spans = [span for span in phase_spans(record) if span.phase not in ("deploy", "teardown")]
+    periods = [(one.start, one.end) for one in find_shortages(record)]
+    periods += [(stall.since, entry.t) for entry, stall in record.of(ev.RunnerStalled)]
+    return any(start < span.end and end > span.start for start, end in periods for span in spans)
 
 
 def _limited_resources(record: Record, usage: MachineUsage) -> frozenset[Resource]:
@@ -121,28 +127,23 @@ def _limited_resources(record: Record, usage: MachineUsage) -> frozenset[Resourc
     )
 
 
-def _detect_shortages(usage: MachineUsage, *, limited: frozenset[Resource]) -> Iterator[tuple[Resource, str]]:
-    """Yield each resource that was short during a measuring interval, with the reason.
+def _detect_shortages(usage: MachineUsage, *, limited: frozenset[Resource]) -> Iterator[tuple[Resource, float, str]]:
+    """Yield each resource that was short during a measuring interval, the share of it that a member can have waited, and why.
 
     Waiting for a ``limited`` resource is the fault's effect, and does not count.
     """
-    if usage.stolen >= STEAL_THRESHOLD:
-        yield "processor", f"the host took away {usage.stolen:.0%} of the CPU time (steal time)"
-    elif (
-        usage.own is not None
-        and usage.others >= max(OTHERS_CPU_THRESHOLD, usage.own)
-        and _members_waited_for_cpu(usage, limited)
-    ):
-        yield "processor", f"other processes used {usage.others:.0%} of the CPU time, and the members {usage.own:.0%}"
+    if usage.stolen >= STEAL_THRESHOLD:  # all of it may have been taken from one CPU
+        yield "processor", usage.stolen * usage.cores, f"the host took away {usage.stolen:.0%} of the CPU time (steal time)"
     if usage.own is None:
         return
-    if "memory" not in limited and usage.used_by_others.get("memory") and _is_under_pressure(usage, "memory"):
-        yield (
-            "memory",
-            f"processes waited for memory {usage.waiting['memory']:.0%} of the time, and other programs held most of it",
-        )
-    if "disk" not in limited and usage.used_by_others.get("disk") and _is_under_pressure(usage, "disk"):
-        yield "disk", f"processes waited for a disk {usage.waiting['disk']:.0%} of the time, and other programs used it most"
+    wait = _cpu_wait(usage, limited)
+    if usage.others >= max(OTHERS_CPU_THRESHOLD, usage.own) and (wait >= CPU_WAIT_THRESHOLD or usage.idle <= IDLE_THRESHOLD):
+        yield "processor", wait, f"other processes used {usage.others:.0%} of the CPU time, and the members {usage.own:.0%}"
+    resource: Resource
+    for resource in ("memory", "disk"):
+        wait = usage.waiting.get(resource, 0.0)
+        if resource not in limited and usage.used_by_others.get(resource) and wait >= PRESSURE_THRESHOLDS[resource]:
+            yield resource, wait, f"processes waited for {resource} {wait:.0%} of the time, and other programs used most of it"
 
 
 def describe_member_overload(record: Record) -> str:
@@ -152,7 +153,7 @@ def describe_member_overload(record: Record) -> str:
         for usage in machine_usage(record)
         if usage.own is not None and usage.idle <= IDLE_THRESHOLD and usage.own > usage.others
     ]
-    delayed = [usage for usage in busy if _members_waited_for_cpu(usage, _limited_resources(record, usage))]
+    delayed = [usage for usage in busy if _cpu_wait(usage, _limited_resources(record, usage)) >= CPU_WAIT_THRESHOLD]
     members = len(record.started.plan.capabilities.members) if record.started is not None else 0
     if not delayed or not members:
         return ""
@@ -164,22 +165,13 @@ def describe_member_overload(record: Record) -> str:
     )
 
 
-def _members_waited_for_cpu(usage: MachineUsage, limited: frozenset[Resource]) -> bool:
-    """Return whether the members waited too long for a CPU. A busy machine alone need not delay them."""
+def _cpu_wait(usage: MachineUsage, limited: frozenset[Resource]) -> float:
+    """Return the share of time in which a member can have waited for a CPU. A busy machine alone need not delay it."""
     if "processor" in limited:
-        return usage.unthrottled_cpu_wait >= CPU_WAIT_THRESHOLD
+        return usage.unthrottled_cpu_wait
     if usage.cpu_wait is None:
-        return usage.idle <= IDLE_THRESHOLD and _is_under_pressure(usage, "processor")
-    return usage.cpu_wait >= CPU_WAIT_THRESHOLD
-
-
-def _is_under_pressure(usage: MachineUsage, resource: Resource) -> bool:
-    """Return whether processes waited for a resource for too much of the time.
-
-    If the kernel does not report CPU pressure, it is assumed, so that the lack of idle time decides.
-    """
-    default = 1.0 if resource == "processor" else 0.0
-    return usage.waiting.get(resource, default) >= PRESSURE_THRESHOLDS[resource]
+        return usage.waiting.get("processor", 1.0) if usage.idle <= IDLE_THRESHOLD else 0.0
+    return usage.cpu_wait
 
 
 def machine_usage(record: Record) -> Iterator[MachineUsage]:
@@ -201,7 +193,7 @@ def machine_usage(record: Record) -> Iterator[MachineUsage]:
             continue
         own, total, elapsed = rise(CPU_SECONDS, "members"), used + idle + stolen, (end - start) / 10**9
         cpu_wait = rise(MEMBER_WAIT_SECONDS, "processor")
-        waits = {name: rise(PRESSURE_SECONDS, name) for name in PRESSURE_THRESHOLDS}
+        waits = {name: rise(PRESSURE_SECONDS, name) for name in RESOURCE_NAMES}
         memory = {of: series.get((MEMORY_BYTES, of), {}).get(end) for of in ("all", "members", "nobody")}
         yield MachineUsage(
             start=start,

@@ -1,0 +1,120 @@
+"""Excuses a miss that trouble in the test setup can explain. This is the only place that does so.
+
+Each cause says when it applied, and how much time it can have cost. Each outage is shortened by the time that was lost during
+it, and the objective is evaluated again. If it still fails, the failure stands.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from itertools import groupby, pairwise
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.judge.excuse_causes import find_causes
+from meshkit_chaos.judge.handover_false_outages import find_handovers
+from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.judge.outside_changes import find_replacements
+from meshkit_chaos.judge.record_prefix import cut_at
+from meshkit_chaos.judge.unanswered_probes import is_good_without_answers
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.run_journal.completed_run_data import Cause, Record, fault_windows
+from meshkit_chaos.slo import Indicator, Objective
+from meshkit_chaos.text_formatting import format_list, format_upper_bound
+
+Evaluate = Callable[[Record], Finding]
+
+_HARMLESS_SHARE: Final = 0.1
+"""The share of a wait that may be lost without excusing its expiry. How much longer the wait had to be is unknown."""
+
+
+def excuse_outages(result: Finding, record: Record, objective: Objective, indicator: Indicator, evaluate: Evaluate) -> Finding:
+    """Excuse a failed objective if ``evaluate`` does not fail it once its indicator's outages are shortened."""
+    if result.verdict != "fail":
+        return result
+    causes = [*find_causes(record), *find_handovers(record, indicator)]
+    if result.invariant:  # load explains a violation only through the answers that it delayed
+        ignored = ("load", "silence") if is_good_without_answers(indicator) else ("load",)
+        causes = [cause for cause in causes if cause.kind not in ignored]
+    points = series_of(record, indicator)
+    lost, used, removed = 0, list[Cause](), set[int]()
+    for since, bad in _find_outages(points, _find_clock_starts(record, objective)):
+        if cost := lost_time(during := _overlapping(causes, since, bad[-1].end), since, bad[-1].end + 1):
+            lost, used = lost + cost, used + during
+            removed.update(point.tick for point in bad if point.start >= bad[-1].start - cost)
+    variants = [removed]
+    if result.invariant:  # the samples outside every cause may prove the violation by themselves
+        variants.append({point.tick for point in points if _overlapping(used, point.start, point.end)})
+    if not lost or any(evaluate(replace(record, excused=frozenset(ticks))).verdict == "fail" for ticks in variants):
+        return result
+    return _excuse(result, used, lost)
+
+
+def excuse_expired_wait(result: Finding, causes: Iterable[Cause], *, since: int, until: int) -> Finding:
+    """Excuse a failure to become healthy between two monotonic times, if a notable share of that time was lost."""
+    during = _overlapping(causes, since, until)
+    lost = lost_time(during, since, until)
+    return _excuse(result, during, lost) if result.verdict == "fail" and lost > _HARMLESS_SHARE * (until - since) else result
+
+
+def excuse_anomalies(result: Finding, record: Record, evaluate: Evaluate) -> Finding:
+    """Excuse a workload's anomalies if they appeared only after meshkit-chaos itself erased data. No delay excuses them."""
+    erasures = find_replacements(record, only_erasing=True) if result.verdict == "fail" else ()
+    if not erasures or evaluate(cut_at(record, erasures[0].start)).verdict == "fail":
+        return result
+    return _excuse(result, erasures[:1], erasures[0].cost)
+
+
+def lost_time(causes: Sequence[Cause], since: int, until: int) -> int:
+    """Return how many ns the causes can have cost between two times. Simultaneous causes cannot cost more than has passed."""
+    changes = sorted(
+        (min(max(time, since), until), sign * cause.cost / (cause.end - cause.start))
+        for cause in causes
+        if cause.end > cause.start
+        for time, sign in ((cause.start, 1), (cause.end, -1))
+    )
+    lost = rate = 0.0
+    for (start, change), (end, _) in pairwise(changes):
+        rate += change
+        lost += min(rate, 1) * (end - start)
+    return round(lost)
+
+
+def _overlapping(causes: Iterable[Cause], since: int, until: int) -> list[Cause]:
+    return [cause for cause in causes if cause.start <= until and cause.end >= since]
+
+
+def _find_clock_starts(record: Record, objective: Objective) -> list[int]:
+    """Return the times at which an outage is split, because time lost during a hold does not slow the recovery after it."""
+    if objective.type.starts_at != "revert":
+        return []
+    reverts = ((one.acted if one.restarts else one.undone) or one.started_unready for one in fault_windows(record))
+    return sorted([*filter(None, reverts), *(window.intended for window in fault_windows(record))])
+
+
+def _find_outages(points: Sequence[IndicatorPoint], splits: Sequence[int]) -> Iterator[tuple[int, list[IndicatorPoint]]]:
+    """Yield the earliest possible start of each outage, and its bad samples."""
+    since = points[0].start if points else 0
+    for (is_good, split), group in groupby(
+        points, key=lambda point: (point.state == "good", max((time for time in splits if time <= point.start), default=0))
+    ):
+        streak = list(group)
+        if is_good:
+            since = streak[-1].start
+        elif bad := [point for point in streak if point.state == "bad"]:
+            yield max(min(since, bad[0].start), split), bad
+
+
+def _excuse(result: Finding, causes: Sequence[Cause], lost: int) -> Finding:
+    """Return the failed finding as inconclusive, with its measurement unchanged."""
+    reasons = format_list(dict.fromkeys(cause.reason for cause in causes))
+    return structs.replace(
+        result,
+        verdict="inconclusive",
+        excused=max(lost, 1),
+        sentence=f"{result.sentence}; the miss is excused, because {reasons}, which can have cost {format_upper_bound(lost)}",
+        hint="; ".join(dict.fromkeys(filter(None, (*(cause.hint for cause in causes), result.hint)))),
+    )

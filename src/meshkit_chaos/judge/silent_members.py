@@ -1,0 +1,73 @@
+"""Finds the periods in which a member gave no prompt answer, and so may have been starved."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from meshkit_chaos.indicators import SCRAPE, probes_by_name
+from meshkit_chaos.indicators.incomplete_probe_evaluation import PROBE_DURATION
+from meshkit_chaos.promql import label
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
+
+Span = tuple[int, int]
+
+_PROMPT_NS: Final = 100 * 10**6
+_SHORTEST_SILENCE_NS: Final = 20 * 10**6
+"""Shorter gaps come from the jitter of an external Prometheus."""
+
+
+class Silence(NamedTuple):
+    """A period without a prompt answer from some member. Unless ``is_running``, that member was still starting."""
+
+    start: int
+    end: int
+    is_running: bool
+
+
+def find_silences(record: Record) -> Iterator[Silence]:
+    """Yield the periods in which some member gave no prompt answer to any scrape or probe, although no fault kept it down."""
+    if record.started is None:
+        return
+    whole = (record.entries[0].t, record.entries[-1].t)
+    down, starting = defaultdict[str, list[Span]](list), defaultdict[str, list[Span]](list)
+    for window in (one for one in fault_windows(record) if one.silences):
+        back = window.intended if window.restarts else window.revert_intended or whole[1]
+        for member in window.members:
+            down[member].append((window.intended, back))
+            starting[member].append((back, whole[1] if window.failed else window.reverted or whole[1]))
+    running, slow_starts = list[Span](), list[Span]()
+    for member in record.started.plan.capabilities.members:
+        answered = [*down[member], *_find_prompt_answers(record, member, starting[member])]
+        running += _gaps([*answered, *starting[member]], whole)
+        slow_starts += (gap for span in starting[member] for gap in _gaps(answered, span))
+    for spans, is_running in ((running, True), (slow_starts, False)):
+        yield from (Silence(start, end, is_running) for start, end in _gaps(_gaps(spans, whole), whole))
+
+
+def _find_prompt_answers(record: Record, member: str, starting: list[Span]) -> Iterator[Span]:
+    """Yield one sampling interval for each prompt answer of a member. An error is an answer, unless the member is starting."""
+    assert record.started is not None
+    plan = record.started.plan
+    for scrape in record.samples.rounds_of(SCRAPE):
+        if member not in scrape.failed and not scrape.doubt and scrape.took < _PROMPT_NS:
+            yield scrape.tick, scrape.tick + plan.round_every.ns
+    probes = probes_by_name(plan.scenario.indicators)
+    for series in record.samples.named(PROBE_DURATION):
+        if label(series.labels, "member") != member or (probe := probes.get(label(series.labels, "probe"))) is None:
+            continue
+        failed = {one.tick for one in record.samples.rounds_of(probe.name) if member in one.received}
+        for tick, seconds in zip(series.times, series.values, strict=True):
+            refused = tick in failed and any(start <= tick + probe.every.ns and tick <= end for start, end in starting)
+            if seconds * 1e9 < min(_PROMPT_NS, 0.99 * probe.timeout.ns) and not refused:
+                yield tick, tick + probe.every.ns
+
+
+def _gaps(spans: Iterable[Span], within: Span) -> Iterator[Span]:
+    """Yield the parts of ``within`` that none of the spans covers."""
+    since, until = within
+    for start, end in sorted([*spans, (until, until)]):
+        if min(start, until) - since >= _SHORTEST_SILENCE_NS:
+            yield since, min(start, until)
+        since = max(since, end)

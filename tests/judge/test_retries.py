@@ -1,0 +1,111 @@
+"""Tests of which runs are retried, and of what clears an excused miss."""
+
+from __future__ import annotations
+
+from itertools import chain, repeat
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec import structs
+from synthetic_run import MS, S, SyntheticRun, leader_killed, with_events
+
+from meshkit_chaos.campaign.retries import choose_next_run, may_be_retried
+from meshkit_chaos.judge.excused_misses import Attempt, uncleared_misses
+from meshkit_chaos.judge.repeated_run_verdicts import combine_runs
+from meshkit_chaos.judge.run_evaluation import judge
+from meshkit_chaos.report.scenario_row_key_facts import find_key_measurement, list_attempts
+from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.model import Repeats
+
+HEALTHY, SLOW = SyntheticRun(), SyntheticRun(series={"is_leader": leader_killed(6 * S)})
+GAP = SyntheticRun(dropped=lambda at: 4 * S < at < 9 * S)
+STALL = (6 * S, ev.RunnerStalled(since=HEALTHY.record().entries[0].t + 5 * S))
+RUNS = {
+    "pass": judge(HEALTHY.record()),
+    "busy": structs.replace(judge(HEALTHY.record()), busy=True),
+    "fail": judge(SLOW.record()),
+    "excused": judge(with_events(SLOW.record(), STALL)),
+    "gap": judge(GAP.record()),
+    "straddle": judge(SyntheticRun(series={"is_leader": leader_killed(5000 * MS)}).record()),
+    "abort": judge(with_events(GAP.record(), (8 * S, ev.AbortDecided(reason="a guard rail")))),
+    "exit": judge(with_events(GAP.record(), (8 * S, ev.MemberDied(member="m2", detail="code 1")))),
+    "dirty": structs.replace(judge(GAP.record()), environment="dirty"),
+}
+
+
+def play(script, repeats=Repeats(), retries=2):  # noqa: B008  # it is frozen
+    """Run a scenario whose runs go as scripted, and afterwards pass. Return the runs and the scenario's result."""
+    runs, seed = [], 0
+    for name in chain(script, repeat("pass")):
+        runs.append(structs.replace(RUNS[name], seed=seed, moment=(seed + 1) * S))
+        if (following := choose_next_run(repeats, runs, retries=retries)) == "stop":
+            break
+        seed += following == "repeat"
+    return runs, combine_runs("leader-killed", runs, repeats)
+
+
+@pytest.mark.parametrize(
+    ("script", "count", "verdict"),
+    [
+        ("gap", 2, "pass"),
+        ("gap gap", 3, "pass"),
+        ("gap gap gap", 3, "inconclusive"),
+        ("gap fail", 2, "fail"),
+        ("excused", 2, "pass"),
+        ("excused busy busy busy", 4, "pass"),
+        ("excused busy busy excused busy busy busy", 7, "pass"),
+        ("excused busy busy fail", 4, "fail"),
+        ("excused busy straddle", 3, "inconclusive"),
+        ("excused excused excused", 3, "inconclusive"),
+        ("fail", 1, "fail"),
+        ("straddle", 1, "inconclusive"),
+        ("abort", 1, "inconclusive"),
+        ("exit", 1, "inconclusive"),
+        ("dirty", 1, "inconclusive"),
+    ],
+)
+def test_a_single_run_is_retried_at_its_offset(script, count, verdict):
+    """Only missing evidence and excused misses are retried, and never with ``--retries 0``."""
+    runs, result = play(script.split())
+    assert (len(runs), result.verdict, {run.moment for run in runs}) == (count, verdict, {S})
+    assert len(play(script.split(), retries=0)[0]) == 1
+
+
+def test_the_passes_that_clear_a_miss_count_as_one_repeat():
+    """Three repeats still test three offsets."""
+    runs, result = play(["excused", *["busy"] * 9], Repeats(up_to=3, fail_at=1))
+    assert (result.verdict, [run.moment // S for run in runs]) == ("pass", [1, 1, 1, 1, 2, 3])
+
+
+def test_a_straddling_repeat_is_not_replaced():
+    """The other repeats run, because they may find a failure, but they cannot make up for it."""
+    runs, result = play(["straddle"], Repeats(up_to=3, fail_at=1))
+    assert (len(runs), result.verdict) == (3, "inconclusive")
+
+
+@given(st.lists(st.sampled_from(list(RUNS)), max_size=12), st.integers(1, 4), st.integers(1, 4), st.integers(0, 3))
+def test_retries_end_and_hide_nothing(script, up_to, fail_at, retries):
+    """The number of runs is bounded, every failure counts, and a pass leaves no excused miss behind."""
+    repeats = Repeats(up_to=up_to, fail_at=min(fail_at, up_to))
+    runs, result = play(script, repeats, retries)
+    assert len(runs) <= 4 * (up_to + retries + repeats.fail_at)
+    assert (result.verdict == "fail") == (script[: len(runs)].count("fail") >= repeats.fail_at)
+    for index, name in enumerate(script[: len(runs)]):
+        if name == "excused" and result.verdict == "pass":
+            later = [run for run in runs[index:] if run.moment == runs[index].moment and run.verdict == "pass"]
+            assert len(later) >= 3 or any(not run.busy for run in later)
+
+
+def test_a_pass_at_another_offset_clears_nothing():
+    """A pass before the miss does not count either."""
+    passed, missed = Attempt(1, passed=True, excused=False, busy=False), Attempt(1, passed=False, excused=True, busy=True)
+    assert uncleared_misses([passed, missed, passed._replace(offset=2), passed._replace(busy=True)]) == {1: 2}
+
+
+def test_the_headline_shows_the_excused_miss():
+    """A later pass that does not clear the miss does not replace its time, and every run is listed."""
+    runs, result = play(["excused", "busy", "straddle"])
+    assert find_key_measurement(result, runs).measured.lo > 5 * S
+    assert len(list_attempts(runs)) == 3
+    assert not may_be_retried(runs[-1])
