@@ -47,6 +47,7 @@ class RunRequest:
     scenarios: tuple[str, ...] = ()
     shard: Shard | None = None
     repeat: int | None = None
+    retries: int | None = None
     seed: int | None = None
     night: int | None = None
     trigger: str | None = None
@@ -136,6 +137,7 @@ def _run_options(job: JobContext, project: ProjectSettings, target: Target, requ
         seed=request.seed,
         night=night if request.seed is None else None,
         repeat=request.repeat,
+        retries=request.retries,
         control=project.control and full,
         allow_commands=request.allow_commands,
     )

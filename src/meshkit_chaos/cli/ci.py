@@ -69,6 +69,7 @@ def ci_command(context: click.Context) -> None:
 @job_input("--shard", metavar="I/N", help="Run only part I of N of the scenarios.")
 @job_input("--scenarios", metavar="IDS", default="", help="Run only these scenarios: ids or globs, separated by spaces.")
 @job_input("--repeat", type=click.IntRange(1, MAX_REPEAT), help="Run each scenario up to this many times.")
+@job_input("--retries", type=click.IntRange(0, MAX_REPEAT), help="Retry up to this many undecided runs, as `run` does.")
 @job_input("--seed", type=click.IntRange(0, MAX_SEED), help="The seed for all random choices.")
 @job_input("--night", type=click.IntRange(0, 10**12), help="The sequence number of the nightly run.  [default: detected]")
 @job_input(

@@ -16,6 +16,7 @@ from meshkit_chaos.faults import CATALOGUE, LeverName
 from meshkit_chaos.promql.series_and_storage_types import Series, label
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
+from meshkit_chaos.run_journal.gateway_outage_finder import find_slow_gateway_periods
 from meshkit_chaos.run_journal.host_metric_names import (
     CPU_SECONDS,
     DISK_BYTES,
@@ -108,9 +109,9 @@ def find_shortages(record: Record) -> tuple[Shortage, ...]:
 
 
 def was_busy(record: Record) -> bool:
-    """Return whether the machine was short of a resource, or the runner was stalled, between deployment and teardown."""
+    """Return whether the machine was short of a resource, or the runner or gateway stalled, during the experiment."""
     spans = [span for span in phase_spans(record) if span.phase not in ("deploy", "teardown")]
-    periods = [(one.start, one.end) for one in find_shortages(record)]
+    periods = [(one.start, one.end) for one in find_shortages(record)] + find_slow_gateway_periods(record)
     periods += [(stall.since, entry.t) for entry, stall in record.of(ev.RunnerStalled)]
     return any(start < span.end and end > span.start for start, end in periods for span in spans)
 

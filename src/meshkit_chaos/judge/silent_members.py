@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from meshkit_chaos.indicators import SCRAPE, probes_by_name
 from meshkit_chaos.indicators.incomplete_probe_evaluation import PROBE_DURATION
 from meshkit_chaos.promql import label
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
 
 Span = tuple[int, int]
 
@@ -30,7 +30,8 @@ def find_silences(record: Record) -> Iterator[Silence]:
     """Yield the periods in which some member gave no prompt answer to any scrape or probe, although no fault kept it down."""
     if record.started is None:
         return
-    whole = (record.entries[0].t, record.entries[-1].t)
+    baseline = next((span.start for span in phase_spans(record) if span.phase == "baseline"), record.entries[-1].t)
+    whole = (baseline, record.entries[-1].t)  # members need not answer while they are deployed
     down, starting = defaultdict[str, list[Span]](list), defaultdict[str, list[Span]](list)
     for window in (one for one in fault_windows(record) if one.silences):
         back = window.intended if window.restarts else window.revert_intended or whole[1]

@@ -120,7 +120,7 @@ class Verdict(Struct, frozen=True, kw_only=True):
     injection offset of the first fault, within a window of ``spread``, both in nanoseconds; None if every run injects right
     after the baseline. ``aimed``: the user chose that offset. ``control``: this is a control run without faults, which does not
     count towards the scenario's verdict. ``upgraded_from``: each member's digest in the old version of an upgrade;
-    ``binaries`` then has the new version. ``busy``: the machine was short of a resource, or the runner was stalled.
+    ``binaries`` then has the new version. ``busy``: the machine was short of a resource, or the runner or gateway stalled.
     """
 
     schema: int = 1
