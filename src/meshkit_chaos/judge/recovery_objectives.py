@@ -52,8 +52,8 @@ from meshkit_chaos.text_formatting import (
     format_upper_bound,
 )
 
-_DURATION: Final = re.compile(r"[\d.]+m?s\b")
-"""Matches durations, so that reasons that differ only in a duration are listed once."""
+_PARTICULARS: Final = re.compile(r"[\d.]+m?s\b|^no result for [^:]*: ")
+"""Matches durations and probed members, so that reasons that differ only in those are listed once."""
 
 HOLD_LONGER: Final = "hold the fault longer to see whether the system recovers by itself"
 
@@ -445,4 +445,5 @@ def _explain_inconclusive(estimate: MeasuredInterval, query: RecoveryQuery, poin
 def describe_unknown_reasons(points: tuple[IndicatorPoint, ...], window: tuple[int, int]) -> str:
     """List the first few distinct reasons why an indicator's samples in the (start, end) ``window`` are unknown."""
     inside = [point for point in points if point.state == "unknown" and point.end >= window[0] and point.start <= window[1]]
-    return format_list({_DURATION.sub("", point.reason): point.reason for point in inside}.values())
+    parts = ({_PARTICULARS.sub("", part): part for part in point.reason.split("; ")} for point in inside)
+    return format_list({frozenset(distinct): "; ".join(distinct.values()) for distinct in parts}.values())
