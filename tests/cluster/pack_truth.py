@@ -101,7 +101,7 @@ class Sample:
             "one-leader-for-most": growth <= 0,
             "no-election": growth <= 0,
             "all-alive": min(alive, default=0) == 5,
-            "loss-is-known": max(alive, default=5) <= 4,
+            "loss-is-known": min(alive, default=5) <= 4,
             "marked-as-left": bool(self.values("left")),
             "leader-is-heard": not any(one["leads"] and one.get("alive") in {1, 2} for one in self.replies),
         }

@@ -38,7 +38,7 @@ FAULTS = {
     "stale-last-seen": ("quiet", "stay-all-alive"),
     "no-step-down": ("leader-frozen", "no-second-leader"),
     "drain-ignored": ("leader-stopped", "converge-one-leader"),
-    "any-certificate": ("certificate-expired", "converge-loss-is-known"),
+    "any-certificate": ("certificate-expired", "converge-marked-as-left"),
 }
 _WITHIN_S = 580.0
 _ATTEMPTS = 3

@@ -97,6 +97,8 @@ class Team:
         Allow one bad night in ten; one good night closes tickets.
         """
         self.edit("chaos/chaos-scenarios.yaml", "  - id: leader-stopped\n", "  - id: leader-stopped\n    tags: [first]\n")
+        for name in ("chaos/chaos-scenarios.yaml", "chaos/chaos-scenarios-network.yaml"):
+            self.edit(name, "environment: stand-in", "environment: meshkit")
         policy = self.forge.repository / "chaos/chaos-gate.yaml"
         head = policy.read_text("utf-8").partition("requirements:\n")[0]
         requirement = "{id: first, scenarios: [leader-stopped], failures: {at_most: 1, nights: 10}}"

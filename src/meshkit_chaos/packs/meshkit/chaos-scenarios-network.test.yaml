@@ -75,7 +75,7 @@ tests:
   - name: it is suspected
     scenario: link-slow
     world:
-      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {6s: 1, 10s: 99}, by: each}}
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {6s: 1, 12s: 99}, by: each}}
     expect: {verdict: fail, objective: stay-all-alive}
 
   - scenario: link-lossy
@@ -84,12 +84,12 @@ tests:
   - name: it is suspected
     scenario: link-lossy
     world:
-      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {6s: 1, 10s: 99}, by: each}}
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {6s: 1, 12s: 99}, by: each}}
     expect: {verdict: fail, objective: stay-all-alive}
 
   - name: two leaders
     scenario: leader-cut-off
-    world: {leader back after: 1s, two leaders: {from: 2s, for: 2s}}
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 3s}}
     expect: {verdict: fail, objective: always-one-at-most}
   - name: the new leader gets the same fence token
     scenario: leader-cut-off

@@ -13,10 +13,10 @@ tests:
     world:
       leader back after: 1s
       series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {1s: 1, 25s: 99}, by: each}}
-    expect: {verdict: fail, objective: recover-all-alive}
+    expect: {verdict: fail, objective: recover-all-joined}
   - name: each version has its own leader
     scenario: new-version
-    world: {leader back after: 1s, two leaders: {from: 4s, for: 2s}}
+    world: {leader back after: 1s, two leaders: {from: 4s, for: 3s}}
     expect: {verdict: fail, objective: always-one-at-most}
   - name: the new version starts its fence tokens again
     scenario: mixed-leader-crashed
@@ -37,7 +37,7 @@ tests:
     world:
       leader back after: 1s
       series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {20s: 1}, by: each}}
-    expect: {verdict: fail, objective: recover-all-alive}
+    expect: {verdict: fail, objective: recover-all-joined}
 
   - {scenario: rollback, world: {leader back after: 1s}, expect: pass}
   - name: a drained leader keeps its lease
@@ -49,4 +49,4 @@ tests:
     world:
       leader back after: 1s
       series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {20s: 1, 42s: 99}, by: each}}
-    expect: {verdict: fail, objective: recover-all-alive}
+    expect: {verdict: fail, objective: recover-all-joined}

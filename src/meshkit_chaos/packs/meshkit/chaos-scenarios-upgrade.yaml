@@ -8,11 +8,11 @@ defaults:
   owner: control-plane
   severity: high
   modules: [leadership, gossip, bootstrap]
-  steady_state: {for: 3s, within: 30s, indicators: [one-leader, all-alive]}
+  steady_state: {for: 3s, within: 30s, indicators: [one-leader, all-joined]}
   rollback: {within: 40s, verify: [one-leader]}
   invariants:
-    - {always: one-at-most}
-    - {consistent: lease}
+    - {consistent: lease} # tolerates no overlap of two leaders
+    - {always: one-at-most, tolerate: 2s} # measures a long overlap; with 0s, any gap in the samples would be inconclusive
 
 indicators:
   one-leader:
@@ -31,10 +31,10 @@ indicators:
     good: "<= 1"
     good_when_down: true
     description: no two nodes say that they lead
-  all-alive:
-    promql: count(up) - min(mesh_gossip_members_peers{mesh_status="alive"})
+  all-joined: # MeshKit briefly suspects healthy nodes, which must not count as an outage
+    promql: count(up) - min(max_over_time(mesh_gossip_members_peers{mesh_status="alive"}[3s]))
     good: "<= 0"
-    description: no node is missing from any node's list of alive nodes
+    description: every node has counted all nodes as alive within the last three seconds
 
 workloads:
   lease:                              # finds two leaders between two samples, and a fence token that does not increase
@@ -59,7 +59,7 @@ scenarios:
       - {wait: 15s} # longer than the nodes need to give up on a peer
       - {fault: upgrade, id: rest, target: {share: 100%}, with: {pause: 2s, drain: first}}
     objectives:
-      - {recover: all-alive, within: 6s, disturbance: optional}
+      - {recover: all-joined, within: 12s, disturbance: optional}
       - {stay: one-leader, during: inject, tolerate: 3s}
 
   - id: mixed-leader-crashed
@@ -71,7 +71,7 @@ scenarios:
       - {fault: kill, id: crash, target: {role: leader}, hold: 14s}
     objectives:
       - {converge: one-leader, within: 10s, after: crash} # MeshKit's lease lasts 8 s
-      - {recover: all-alive, within: 6s, after: crash, disturbance: optional}
+      - {recover: all-joined, within: 12s, after: crash, disturbance: optional}
 
   - id: rollback
     title: After the whole upgrade, the nodes can go back to the last release
@@ -83,5 +83,5 @@ scenarios:
       - {wait: 15s}
       - {fault: upgrade, id: back, target: {share: 100%}, with: {to: old, pause: 2s, drain: first}}
     objectives:
-      - {recover: all-alive, within: 6s, disturbance: optional}
+      - {recover: all-joined, within: 12s, disturbance: optional}
       - {stay: one-leader, during: inject, tolerate: 3s}

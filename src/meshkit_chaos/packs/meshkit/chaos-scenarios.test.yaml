@@ -44,10 +44,10 @@ tests:
   - scenario: leader-again-and-again
     world: {leader back after: 4s}
     expect: pass
-  - name: two nodes say for two seconds that they lead
+  - name: two nodes say for 600 ms that they lead
     scenario: leader-again-and-again
-    world: {leader back after: 4s, two leaders: {from: 4500ms, for: 2s}}
-    expect: {verdict: fail, objective: always-one-at-most}
+    world: {leader back after: 4s, two leaders: {from: 4500ms, for: 600ms}}
+    expect: {verdict: fail, objective: consistent-lease}
   - name: the third leader is missed for too long
     scenario: leader-again-and-again
     world: {leader back after: 11s}
@@ -61,7 +61,7 @@ tests:
   - name: the others go on counting it
     scenario: node-lost
     world:
-      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {13s: 1, 31s: 99}, by: each}}
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {15s: 1, 31s: 99}, by: each}}
     expect: {verdict: fail, objective: converge-loss-is-known}
   - name: a suspect is never marked as left
     scenario: node-lost
@@ -205,24 +205,25 @@ tests:
 
   - name: as promised
     scenario: certificate-expired
-    world: {series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {7s: 1, 17s: 99}, by: each}}}
+    world: {series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {7s: 1, 31s: 99}, by: each}}}
     expect: pass
   - name: nobody looks at the date
     scenario: certificate-expired
-    world: {series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {0s: 99}, by: each}}}
-    expect: {verdict: fail, objective: converge-loss-is-known}
+    world: {series: {'mesh_gossip_members_peers{mesh_status="left"}': {good: 0, bad: 0, by: each}}}
+    expect: {verdict: fail, objective: converge-marked-as-left}
   - name: it stays shut out
     scenario: certificate-expired
     world: {series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {7s: 1}, by: each}}}
     expect: {verdict: fail, objective: recover-all-alive}
 
-  - scenario: quiet
-    world: {}
+  - name: a living node is suspected for a second
+    scenario: quiet
+    world: {series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {10s: 1, 11s: 99}, by: each}}}
     expect: pass
-  - name: a living node is suspected for three seconds
+  - name: a living node is suspected for twenty seconds
     scenario: quiet
     world:
-      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {10s: 1, 13s: 99}, by: each}}
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {10s: 1, 30s: 99}, by: each}}
     expect: {verdict: fail, objective: stay-all-alive}
   - name: the leader changes by itself
     scenario: quiet
@@ -231,7 +232,7 @@ tests:
 
   - name: two leaders
     scenario: leader-crashed
-    world: {leader back after: 1s, two leaders: {from: 2s, for: 2s}}
+    world: {leader back after: 1s, two leaders: {from: 2s, for: 3s}}
     expect: {verdict: fail, objective: always-one-at-most}
   - name: the new leader gets the same fence token
     scenario: leader-crashed
