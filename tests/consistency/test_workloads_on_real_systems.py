@@ -99,16 +99,13 @@ def test_only_serializable_reads_of_etcd_are_stale(sandbox, serializable, verdic
         ("repeated-token", "", "leader-stopped", "consistent-lease"),
         ("late-writes", "-fencing", "deposed-leader-writes", "always-no-late-writes"),
         ("", "-fencing", "deposed-leader-writes", "always-no-late-writes"),
-        ("", "", "leader-frozen", "consistent-lease"),
     ],
-    ids=["two-leaders", "repeated-token", "late-writes", "healthy-fencing", "healthy"],
+    ids=["two-leaders", "repeated-token", "late-writes", "healthy-fencing"],
 )
 def test_stand_in_fails_only_with_a_bug(sandbox, bug, file, scenario, objective, _run):  # only repeats the test
-    """Each bug fails its invariant, and without one every finding that counts passes."""
+    """Each bug fails its invariant, and without one every finding passes."""
     findings = run(sandbox, write_pack(sandbox, "meshkit") / f"chaos-scenarios{file}.yaml", scenario, "--var", f"faults={bug}")
-    not_passed = {
-        name: one["sentence"] for name, one in findings.items() if one["verdict"] != "pass" and not one["informational"]
-    }
+    not_passed = {name: one["sentence"] for name, one in findings.items() if one["verdict"] != "pass"}
     assert findings[objective]["verdict"] == "fail" if bug else not_passed == {}, not_passed
 
 

@@ -315,26 +315,30 @@ class Leadership:
         self.lease: Json | None = None
         self.changed = time.time()
         self.listeners: list[queue.SimpleQueue[Json]] = []
-        self._next_step = math.inf
+        self._due = math.inf  # when the current step or pause ends at the latest, unless the node is frozen
         self._stepping, self._expiring = threading.Lock(), threading.Lock()
 
     def tokens(self) -> list[Json]:
         """Return the lease as the last step saw it, in a list. It may have expired while a step waits for the store."""
-        # After a freeze, a real node's overdue step usually runs before it answers. Python's threads give no such order.
-        if time.monotonic() > self._next_step and "late-step-down" not in BUGS:
-            self._drop_if_expired()
+        self._catch_up()
         return [lease] if (lease := self.lease) else []
+
+    def _catch_up(self) -> None:
+        """After a freeze, check the expiry first. A real node nearly always wins that race, but Python's threads would not."""
+        if time.monotonic() > self._due and "late-step-down" not in BUGS:
+            self._drop_if_expired()
 
     def run(self) -> None:
         """Take election steps forever."""
         while True:
             with self._stepping:
                 self._drop_if_expired()
-                self._next_step = math.inf
+                self._due = time.monotonic() + 2 * TIMEOUT
                 with contextlib.suppress(*REQUEST_ERRORS):
                     self._step()
+                self._catch_up()
             pause = random.uniform(*CHECK_EVERY)
-            self._next_step = time.monotonic() + pause
+            self._due = time.monotonic() + pause
             sleep(pause)
 
     def _drop_if_expired(self) -> None:
