@@ -15,12 +15,16 @@ from gate_builders import COMMIT_POLICY, NOW, SECOND, SUBJECT, make_history, mak
 from gate_repository import commit_all, init_repository, run_gate_check
 from in_process_cli import command, write_scenario_files
 from msgspec import structs
-from virtual_runs import scenario_file_text, scenario_text
+from test_machine_load_attribution import ALWAYS, BY_OTHERS, LATE, NEVER, stage_load
+from virtual_runs import invoke, scenario_file_text, scenario_text
 
+from fake_machine import IDLE, Load
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunDetails
+from meshkit_chaos.history.result_to_stored_values import to_history_values
 from meshkit_chaos.json_codec import encode
 
 POLICY: Final = COMMIT_POLICY.decode()
@@ -98,6 +102,22 @@ def test_the_suggested_command_opens_the_gate(tmp_path: Path, monkeypatch: pytes
     assert command(*shlex.split(item["commands"][0])[1:], "--out", "results/3").code == 0
     assert command("history", "import", "results/3").code == 0
     assert run_gate_check("--policy-ref", "main", subject=commit).code == 0
+
+
+@pytest.mark.parametrize(("load", "needed"), [(IDLE, 1), (BY_OTHERS, 3)])
+def test_recorded_runs_carry_their_excuse_and_load_to_the_gate(tmp_path: Path, load: Load, needed: int) -> None:
+    """A busy machine excuses the first run's miss. Each later invocation passes, under the given load."""
+    stages = [
+        stage_load(BY_OTHERS, spell=ALWAYS, bad=LATE),
+        *(stage_load(load, spell=ALWAYS, bad=NEVER) for _ in range(needed)),
+    ]
+    some, codes = [], []
+    for number, staged in enumerate(stages):
+        invoke(tmp_path / str(number), staged=staged, retries=0)
+        _, (result,) = to_history_values(read_results(tmp_path / str(number)))
+        some.append(structs.replace(result, invocation=f"I{number}", at=NOW - 10 + number, subject={"commit": "c0ffee"}))
+        codes.append(decide(some, f"{POLICY}simulated: accepted\n").exit_code)
+    assert codes == [2] * needed + [0]
 
 
 def test_a_pass_in_another_cluster_does_not_clear_a_miss() -> None:
