@@ -341,7 +341,8 @@ def test_the_console_reports_the_data_beside_a_slow_recovery(world, label):
     write_scenarios({"consistent": "data"}, workload=make_workload("set"))
     findings = simulate(world)
     runs = [SimpleNamespace(findings=tuple(findings.values()))]
-    lines = _describe_other_objectives(runs, shown=findings["converge-one-leader"].sentence, failed=True)
+    failed = SimpleNamespace(verdict="fail", objectives={})
+    lines = _describe_other_objectives(failed, runs, shown=findings["converge-one-leader"].sentence)
     assert lines == [f"{label}: {findings['consistent-data'].sentence}"]
 
 
