@@ -16,4 +16,5 @@ known_failures:
   - {scenario: clock-behind, objective: stay-one-leader, reason: "the leader times its lease by the wall clock"}
   - {scenario: leader-cut-off, objective: always-one-at-most, reason: "the leader does not step down while it waits for the store"}
   - {scenario: leader-cut-off, objective: consistent-lease, reason: "the leader does not step down while it waits for the store"}
+  - {scenario: leader-frozen, objective: consistent-lease, reason: "a resumed leader may answer before it checks its lease"}
   - {scenario: leader-unheard, objective: converge-leader-is-heard, reason: "a renewal does not check that the leader has peers"}

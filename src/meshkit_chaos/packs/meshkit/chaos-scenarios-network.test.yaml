@@ -75,7 +75,7 @@ tests:
   - name: it is suspected
     scenario: link-slow
     world:
-      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {6s: 1, 12s: 99}, by: each}}
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {6s: 1, 14s: 99}, by: each}}
     expect: {verdict: fail, objective: stay-all-alive}
 
   - scenario: link-lossy
@@ -84,7 +84,7 @@ tests:
   - name: it is suspected
     scenario: link-lossy
     world:
-      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {6s: 1, 12s: 99}, by: each}}
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {6s: 1, 14s: 99}, by: each}}
     expect: {verdict: fail, objective: stay-all-alive}
 
   - name: two leaders

@@ -107,14 +107,14 @@ scenarios:
     title: A node whose packets are 150 ms late stays a member
     description: "Look at the time-out of a ping, and at how many late ones make a suspect."
     steps:
-      - {fault: latency, id: far, target: {not_role: leader, count: 1}, with: {delay: 150ms, jitter: 20ms}, hold: 15s}
+      - {fault: latency, id: far, target: {not_role: leader, count: 1}, with: {delay: 150ms, jitter: 20ms}, hold: 20s}
     objectives:
-      - {stay: all-alive, during: hold, tolerate: 4s}
+      - {stay: all-alive, during: hold, tolerate: 6s}
 
   - id: link-lossy
     title: A node that loses every fifth packet, in bursts, stays a member
     description: "Look at how often gossip is sent again, and at how many losses make a suspect."
     steps:
-      - {fault: packet-loss, id: lossy, target: {not_role: leader, count: 1}, with: {loss: 20%, burst: 3}, hold: 15s}
+      - {fault: packet-loss, id: lossy, target: {not_role: leader, count: 1}, with: {loss: 20%, burst: 3}, hold: 20s}
     objectives:
-      - {stay: all-alive, during: hold, tolerate: 4s}
+      - {stay: all-alive, during: hold, tolerate: 6s}

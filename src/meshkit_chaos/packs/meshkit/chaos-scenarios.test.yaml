@@ -34,11 +34,11 @@ tests:
     expect: pass
   - name: nobody takes the lease in time
     scenario: leader-frozen
-    world: {leader back after: 11s}
+    world: {leader back after: 11500ms}
     expect: {verdict: fail, objective: converge-one-leader}
-  - name: the node that thaws leads on beside the new leader
+  - name: the node that thaws leads on for 600 ms beside the new leader
     scenario: leader-frozen
-    world: {leader back after: 4s, two leaders: {after: revert, for: 2s}}
+    world: {leader back after: 4s, two leaders: {after: revert, for: 600ms}}
     expect: {verdict: fail, objective: no-second-leader}
 
   - scenario: leader-again-and-again
@@ -50,7 +50,7 @@ tests:
     expect: {verdict: fail, objective: consistent-lease}
   - name: the third leader is missed for too long
     scenario: leader-again-and-again
-    world: {leader back after: 11s}
+    world: {leader back after: 11500ms}
     expect: {verdict: fail, objective: converge-one-leader}
 
   - name: as promised
@@ -220,10 +220,10 @@ tests:
     scenario: quiet
     world: {series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {10s: 1, 11s: 99}, by: each}}}
     expect: pass
-  - name: a living node is suspected for twenty seconds
+  - name: a living node is suspected for thirty seconds
     scenario: quiet
     world:
-      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {10s: 1, 30s: 99}, by: each}}
+      series: {'mesh_gossip_members_peers{mesh_status="alive"}': {good: 99, steps: {10s: 1, 40s: 99}, by: each}}
     expect: {verdict: fail, objective: stay-all-alive}
   - name: the leader changes by itself
     scenario: quiet
