@@ -10,6 +10,7 @@ Usage: ``python3 lease_store.py HOST PORT FILE``
 
 from __future__ import annotations
 
+import contextlib
 import json
 import sys
 import threading
@@ -84,7 +85,14 @@ class Answers(BaseHTTPRequestHandler):
     ``POST /acquire``, ``/renew``, ``/release``, ``/get`` and ``/write`` take a scope. ``GET`` is a health check.
     """
 
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
     store: Store
+
+    def handle(self) -> None:
+        """Serve one connection. A killed node resets it, which needs no traceback."""
+        with contextlib.suppress(ConnectionError):
+            super().handle()
 
     def do_GET(self) -> None:  # name required by http.server
         """Respond to a health check with the number of leases and of late writes.

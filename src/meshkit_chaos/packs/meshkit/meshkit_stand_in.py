@@ -54,6 +54,7 @@ TRANSITIONS = ("snapshot", "observed", "elected", "renewed", "lost", "expired", 
 ALIVE, SUSPECT, LEFT = "Alive", "Suspect", "Left"
 BOUNDS = (0, 5, 10, 25, 50, 75, 100, 250, 500, 750, 1000, 2500, 5000, 7500, 10000)
 REQUEST_ERRORS = (OSError, ValueError, http.client.HTTPException)
+IDLE_CONNECTIONS: dict[str, http.client.HTTPConnection] = {}
 Json = dict[str, Any]
 
 
@@ -83,12 +84,6 @@ def sleep(seconds: float) -> None:
 def stamp(seconds: float) -> str:
     """Format a Unix time in seconds as an ISO 8601 timestamp in UTC."""
     return datetime.fromtimestamp(seconds, UTC).isoformat()
-
-
-def post(link: http.client.HTTPConnection, path: str, body: Json) -> Json:
-    """Send a JSON request and return the JSON response. Raises one of ``REQUEST_ERRORS``."""
-    link.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
-    return dict(json.loads(link.getresponse().read()))
 
 
 def read_pkcs12(pfx: bytes) -> str:
@@ -125,6 +120,23 @@ def _load_tls_context(pfx: bytes, authority: str, *, server: bool) -> ssl.SSLCon
     context.check_hostname = not server and "any-certificate" not in BUGS
     context.verify_mode = ssl.CERT_NONE if "any-certificate" in BUGS else ssl.CERT_REQUIRED
     return context
+
+
+def post(endpoint: str, path: str, body: Json, *, tls: bool) -> Json:
+    """Send a JSON request, and return the reply. Connections stay open, as in MeshKit. Raises one of ``REQUEST_ERRORS``."""
+    link = IDLE_CONNECTIONS.pop(endpoint, None)
+    if link is None or select.select([link.sock], [], [], 0)[0]:  # an idle connection is readable once it was closed
+        context = tls_context(server=False) if tls else None
+        link = (
+            http.client.HTTPSConnection(endpoint, timeout=TIMEOUT, context=context)
+            if context
+            else http.client.HTTPConnection(endpoint, timeout=TIMEOUT)
+        )
+    link.request("POST", path, json.dumps(body), {"Content-Type": "application/json"})
+    reply = dict(json.loads(link.getresponse().read()))
+    if link.sock is not None:
+        IDLE_CONNECTIONS[endpoint] = link
+    return reply
 
 
 class Metrics:
@@ -209,7 +221,6 @@ class Gossip:
         self._seed_of: dict[str, str] = {}  # a seed may be another name for a known node, or for this one
         self._rtt_ms: dict[str, float] = {}
         self._statuses: set[str] = set()
-        self._links: dict[str, http.client.HTTPConnection] = {}
         self._lock = threading.Lock()
 
     def view(self) -> dict[str, Json]:
@@ -276,7 +287,7 @@ class Gossip:
         for endpoint in targets:
             began = time.monotonic()
             try:
-                reply = self._exchange(endpoint, message)
+                reply = post(endpoint, "/mesh/gossip/v1/messages", message, tls=True)
             except REQUEST_ERRORS:
                 METRICS.add(MESSAGES, mesh_direction="outbound", mesh_outcome="failure")
                 continue
@@ -287,20 +298,6 @@ class Gossip:
             METRICS.observe(RTT, rtt, mesh_peer=reply["sender"])
             METRICS.add(MESSAGES, mesh_direction="outbound", mesh_outcome="success")
         self.update_gauges()
-
-    def _exchange(self, endpoint: str, message: Json) -> Json:
-        """Send a message over TCP, and return the reply. Connections stay open, as in MeshKit."""
-        link = self._links.pop(endpoint, None)
-        if link is None or select.select([link.sock], [], [], 0)[0]:  # an idle connection is readable once it was closed
-            context = tls_context(server=False)
-            link = (
-                http.client.HTTPSConnection(endpoint, timeout=TIMEOUT, context=context)
-                if context
-                else http.client.HTTPConnection(endpoint, timeout=TIMEOUT)
-            )
-        reply = post(link, "/mesh/gossip/v1/messages", message)
-        self._links[endpoint] = link
-        return reply
 
 
 class Leadership:
@@ -421,8 +418,7 @@ def ask_store(action: str, held: Json | None = None) -> tuple[bool, Json | None]
     """Return whether the store granted an action, and its current lease. Logs and raises one of ``REQUEST_ERRORS``."""
     request = {"scope": SCOPE, "leaderId": NODE, "fenceToken": held and held["fenceToken"], "seconds": LEASE, "bugs": [*BUGS]}
     try:
-        with contextlib.closing(http.client.HTTPConnection(setting("LEASES"), timeout=TIMEOUT)) as link:
-            reply = post(link, f"/{action}", request)
+        reply = post(setting("LEASES"), f"/{action}", request, tls=False)
     except REQUEST_ERRORS as error:
         print(f"the lease store does not answer: {error!r}", flush=True)
         raise
