@@ -17,6 +17,7 @@ indicators:
     description: exactly one member says that it leads
   writes:
     probe:
+      writes: true
       http:
         method: POST
         url: https://${member.host}:${member.port.client}/v3/kv/put
@@ -27,6 +28,7 @@ indicators:
     description: some member takes a write within a second
   every-member:
     probe:
+      writes: true
       http:
         method: POST
         url: https://${member.host}:${member.port.client}/v3/kv/put

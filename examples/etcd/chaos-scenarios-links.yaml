@@ -19,6 +19,7 @@ indicators:
     description: exactly one member says that it leads
   served:
     probe:
+      writes: true
       http: &write
         method: POST
         url: http://${member.host}:${member.port.client}/v3/kv/put
@@ -29,7 +30,7 @@ indicators:
       need: any
     description: a client that knows all members gets a write done within a second
   served-everywhere:
-    probe: {http: *write, from: app, every: 400ms, timeout: 1s, need: all}
+    probe: {http: *write, writes: true, from: app, every: 400ms, timeout: 1s, need: all}
     description: so does a client that knows one member only, whichever that is
 
 scenarios:

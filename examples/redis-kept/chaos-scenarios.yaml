@@ -12,6 +12,7 @@ defaults:
 indicators:
   writes:
     probe:
+      writes: true
       tcp:
         address: ${member.host}:${member.port.main}
         send: "SET chaos 1\r\nPING\r\n"

@@ -11,6 +11,7 @@ defaults:
 indicators:
   session:
     probe:
+      writes: true
       tcp:
         address: ${member.host}:${member.port.main}
         send: "EVAL \"if redis.call('SET', 'session', 'open', 'NX', 'EX', 600) then redis.call('INCR', 'logins') end
@@ -22,6 +23,7 @@ indicators:
     description: who logged in for ten minutes need not do it again
   locks:
     probe:
+      writes: true
       tcp:
         address: ${member.host}:${member.port.main}
         send: "SET lock me NX EX 60\r\nEVAL \"return redis.call('TTL', 'lock') <= 60\" 0\r\nPING\r\n"

@@ -122,9 +122,9 @@ def test_another_machine_restores_the_first_version(namespace, kind):
     run.wait()
     assert system.run("recover", "echo.yaml", "--accept", "--wait=2m") != 0
     assert "runs both versions" in system.output
-    assert system.run("recover", "echo.yaml", "--wait=2m", MESHKIT_CHAOS_STATE=str(system.folder / "elsewhere")) == 0, (
-        system.output
-    )
+    elsewhere = str(system.folder / "elsewhere")
+    for words, code in (([], 3), ([], 3), (["--accept"], 0)):  # only the owner can vouch for the data
+        assert system.run("recover", "echo.yaml", "--wait=2m", *words, MESHKIT_CHAOS_STATE=elsewhere) == code, system.output
     assert (starts(system), workloads(namespace)) == ([*"11", "2", "1"], before)
     system.assert_nothing_left()
 
@@ -164,7 +164,8 @@ def test_a_blocked_rollback_keeps_the_old_version_selected(namespace, then):
     assert run.wait() == 3
     assert "the earlier ones (echo-0)" in (system.folder / "out/verdict.json").read_text()
     namespace.kubectl("delete", "pod", "echo-0")
-    assert system.run("recover", "echo.yaml", "--wait=3m") == 0, system.output
+    assert (system.run("recover", "echo.yaml", "--wait=3m"), "no run checked it" in system.output) == (3, True), system.output
+    assert system.run("recover", "echo.yaml", "--accept", "--wait=3m") == 0, system.output
     assert (starts(system).count("2"), workloads(namespace)) == (1, before)
 
 

@@ -187,10 +187,11 @@ def test_a_running_project_gets_its_original_containers_back(corner, engine, tmp
             (tmp_path / "alias.yaml").write_text("{version: 1, extends: mesh.yaml, name: alias}")
             assert corner.command("run", "--env=alias.yaml", "--allow-upgrade", within=120)[0] == 3
             run = corner.start("recover", "mesh", "--wait=1m")
-        assert run.ended(within=180) == 0, run.said() + run.printed()
+        assert run.ended(within=180) == (3 if killed else 0), run.said() + run.printed()
         assert containers_of(engine) == before
         assert engine.shell("staging-node-1", "cat /data/starts") == "1-kept,2-kept,1-kept,"
-        assert "its data was not checked" in run.said() + run.printed()
+        assert ("recover --accept" if killed else "its data was not checked") in run.said() + run.printed()
+        assert not killed or corner.command("recover", "mesh", "--accept", "--wait=1m")[0] == 0
 
 
 @nightly

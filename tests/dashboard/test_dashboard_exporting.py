@@ -116,3 +116,31 @@ def test_directory_that_cannot_be_locked_is_rejected(tmp_path: Path, monkeypatch
     with pytest.raises(UsageError) as raised:
         export_site(make_site(), tmp_path / "out", progress=ignore_progress)
     assert str(raised.value) == golden
+
+
+def test_only_files_that_an_export_wrote_are_deleted(tmp_path: Path) -> None:
+    """That includes the files of an interrupted export, and excludes the user's own pages."""
+
+    def interrupt(count: int) -> None:
+        raise ExportInterrupted(count)
+
+    export_site(make_site(), tmp_path, progress=ignore_progress, extra_files=[("evidence/old.tar.gz", b"")])
+    with pytest.raises(ExportInterrupted):
+        export_site(make_site(), tmp_path, progress=interrupt, extra_files=[("partial.html", "")])
+    own = [tmp_path / name for name in ("notes.html", "evidence/mine.tar.gz", "evidence/chart.svg")]
+    for file in own:
+        file.touch()
+    export_site(make_site(), tmp_path, progress=ignore_progress)
+    assert all(file.exists() for file in own)
+    assert not any((tmp_path / name).exists() for name in ("evidence/old.tar.gz", "partial.html"))
+
+
+def test_an_edited_marker_deletes_nothing_outside_the_export(tmp_path: Path) -> None:
+    """Neither a relative path, an absolute one nor a symbolic link leads out of the directory."""
+    site, outside = tmp_path / "site", tmp_path / "page.html"
+    outside.touch()
+    site.mkdir()
+    (site / "link").symlink_to(tmp_path)
+    (site / ".meshkit-chaos-dashboard").write_text(f"header\n../page.html\n{outside}\nlink/page.html\n")
+    export_site(make_site(), site, progress=ignore_progress)
+    assert outside.exists()

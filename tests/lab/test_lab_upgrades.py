@@ -32,6 +32,7 @@ from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases
 from meshkit_chaos.run.owner_changes import OwnerChanges
 from meshkit_chaos.run.rollback_after_crash import RecoveryOptions, read_events, undo_run
+from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED
 from meshkit_chaos.run_journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
@@ -501,7 +502,7 @@ def test_a_running_system_needs_the_flag_and_gets_its_first_version_back(place, 
 
 @pytest.mark.parametrize("lost", ["watchdog", *(pytest.param(one, marks=nightly) for one in ("runner", "journal"))])
 def test_the_first_version_is_restored_after_the_runner_is_killed(place, tmp_path, lost):
-    """The watchdog does that, or else `recover`, even without the run's results."""
+    """The watchdog does that, or else `recover`, even without the run's results. Only the owner can vouch for the data."""
     start_persistent(place, ONE, {"wait": "30s"})
     run = place.run("trial", "--env=web", "--allow-upgrade")
     run.reached(ev.RevertDone)
@@ -513,10 +514,11 @@ def test_the_first_version_is_restored_after_the_runner_is_killed(place, tmp_pat
     if lost == "journal":
         shutil.rmtree(run.out)
     code, out, err = place.command("recover", "web")
-    assert (code, (out + err).count("its data was not checked")) == (0, 1), out + err
-    if lost != "journal":
-        for words in (("recover", str(run.out)), ("recover", "web"), ("recover",), ("env", "status")):
-            assert place.command(*words)[1].count("its data was not checked") == 1, words
+    assert (code, DATA_NOT_CHECKED in out) == (3, True), out + err
+    for words in (("recover", "web"), ("env", "status"), ("run", "--env=web", "--allow-upgrade")):
+        assert place.command(*words)[0] == 3, words
+    assert place.command("recover", "web", "--accept", "--wait=1m")[0] == 0
+    assert place.command("env", "status")[0] == 0
     assert (starts(tmp_path, "a"), starts(tmp_path, "b")) == (["1 - own", "2 1 own", "1 2 own"], ["1 - own"])
     assert len(place.members()) == 2
     for member in place.members():  # a later `stop` or `upgrade` needs this signal
@@ -604,12 +606,14 @@ def test_an_irreversible_upgrade_is_reported_and_leaves_every_member_running(pla
     ],
 )
 def test_the_restored_version_must_work_and_have_its_data(place, tmp_path, new, problem):
-    """A ready member is not enough. Only `--accept` clears such a problem."""
+    """A ready member is not enough. Only `--accept` clears such a problem, and a lost write fails the run."""
     write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "1s"}, own="1", other=new, members=["a"])
     add_set_workload(tmp_path)
     assert place.command("env", "up", "web.yaml")[0] == 0
     run = place.run("trial", "--env=web", "--allow-upgrade")
     assert (run.ended(within=90), problem in run.said()) == (3 if problem else 0, True), run.said() + run.printed()
+    if new in ("moves-data", "half-migrated", "drops-data"):
+        assert (run.verdict().verdict, any(one.lost_writes for one in run.events(ev.ProblemNoted))) == ("fail", True)
     advice = "until you repair its data and run `meshkit-chaos recover web --accept"
     assert (advice in place.command("env", "status", "web")[1]) == bool(problem)
     assert place.command("recover", "web", "--wait=1m")[0] == (3 if problem else 0)

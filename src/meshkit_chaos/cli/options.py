@@ -69,7 +69,7 @@ ALLOW_WRITES = click.option(
     is_flag=True,
     envvar="MESHKIT_CHAOS_ALLOW_WRITES",
     show_envvar=True,
-    help="Allow workloads to write to a system that meshkit-chaos did not deploy. They use keys that are unique to each run.",
+    help="Allow workloads, and checks with `writes: true`, to write to a system that meshkit-chaos did not deploy.",
 )
 ALLOW_CORDON = click.option(
     "--allow-cordon",

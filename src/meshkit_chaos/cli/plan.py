@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -13,8 +14,13 @@ from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.dry_run_input_loader import load_for_plan
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
+from meshkit_chaos.plan.cordon_permission import CORDON_RISK, find_cordoning_scenarios
 from meshkit_chaos.plan.upgrade_steps import UPGRADE_RISK, has_upgrade, require_upgrade_permission
+from meshkit_chaos.plan.write_permission import find_writers
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.text_formatting import format_list
 
 EXIT_CANNOT_RUN: Final = 2
 
@@ -39,7 +45,6 @@ def plan_command(
     from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.kinds.driver import DeploymentReview, load_driver  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.plan.cordon_permission import CORDON_RISK, find_cordoning_scenarios  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan.data_destruction import reject_data_destruction  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.plan_timeline import format_timeline  # noqa: PLC0415  # start-up time
 
@@ -62,13 +67,7 @@ def plan_command(
     review = driver.review_deployment(plans) if plans and not is_up else DeploymentReview()
     refusals += review.problems
     warnings = [*(driver.find_plan_warnings(plans) if plans else ()), *review.warnings]
-    notes = list(review.notes)
-    if cordoning := find_cordoning_scenarios(plan.scenario for plan in plans):
-        notes.append(f"--allow-cordon is needed to run {', '.join(cordoning)}: {CORDON_RISK}")
-    upgrading = [plan.scenario for plan in plans if has_upgrade(plan.scenario)]
-    if upgrading and (is_up or not is_deployed(described)):
-        require_upgrade_permission(upgrading, described, allowed=True)
-        notes.append(f"--allow-upgrade is needed to run {', '.join(one.id for one in upgrading)}: {UPGRADE_RISK}")
+    notes = [*review.notes, *_describe_permissions([plan.scenario for plan in plans], described, is_up=is_up)]
     for warning in warnings:
         logger.warning(f"warning: {warning}")
     if form == "json":
@@ -93,6 +92,18 @@ def plan_command(
     if not chosen:
         logger.warning("no scenario was selected")
     return EXIT_CANNOT_RUN if refusals or not chosen else 0
+
+
+def _describe_permissions(scenarios: list[Scenario], described: EnvironmentDescription, *, is_up: bool) -> Iterator[str]:
+    """Yield a note for each ``--allow`` option that the scenarios need."""
+    if cordoning := find_cordoning_scenarios(scenarios):
+        yield f"--allow-cordon is needed to run {', '.join(cordoning)}: {CORDON_RISK}"
+    if not is_deployed(described) and scenarios and (writers := find_writers(scenarios, described)):
+        yield f"--allow-writes is needed for {format_list(writers)}"
+    upgrading = list(filter(has_upgrade, scenarios))
+    if upgrading and (is_up or not is_deployed(described)):
+        require_upgrade_permission(upgrading, described, allowed=True)
+        yield f"--allow-upgrade is needed to run {', '.join(one.id for one in upgrading)}: {UPGRADE_RISK}"
 
 
 def _name_scenarios(reasons: dict[str, tuple[str, ...]]) -> list[str]:

@@ -1,7 +1,7 @@
 """Exports the dashboard as static files, for a local disk, GitHub Pages or a CI artifact.
 
-The target directory must be new, empty or an earlier export. Pages that are no longer in the history are deleted. Each file is
-replaced atomically, so readers never see a partial page.
+The target directory must be new, empty or an earlier export. A marker file lists the files that exports wrote, and only
+those are ever deleted. Each file is replaced atomically, so readers never see a partial page.
 
 Raises UsageError if the directory contains other files, is being written by another export, is not writable, or contains
 symbolic links to directories. Nothing is written outside the directory.
@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from itertools import chain
 from pathlib import Path
-from typing import Final
+from typing import BinaryIO, Final
 
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import page_url_paths
@@ -27,6 +27,7 @@ from meshkit_chaos.history.data_model import OverviewReader
 EVIDENCE_FOLDER: Final = "evidence/"
 
 MARKER_FILE: Final = ".meshkit-chaos-dashboard"
+_MARKER_HEADER: Final = b"made by meshkit-chaos dashboard export"
 TEMP_FILE: Final = ".meshkit-chaos-new"
 """The name that a file has until it is completely written."""
 
@@ -46,23 +47,35 @@ def export_site(
     """
     _reject_foreign_directory(folder)
     _create_directory(folder, root=folder)
-    with _export_lock(folder):
-        written, folders = {folder / MARKER_FILE}, {folder}
+    with _export_lock(folder) as marker:
+        earlier, written, folders = set(marker.read().splitlines()[1:]), set[bytes](), {folder}
+        _rewrite_marker(marker, earlier, folder)
         for count, (path, text) in enumerate(chain(extra_files, site.every(max_charts=max_charts)), start=1):
-            file = folder / path
+            file, name = folder / path, os.fsencode(path)
             if file.parent not in folders:
                 _create_directory(file.parent, root=folder)
                 folders.add(file.parent)
+            if name not in earlier:  # listed first, so that the files of an interrupted export are known too
+                with _translate_write_errors(folder / MARKER_FILE):
+                    marker.write(name + b"\n")
             _write_atomically(file, text)
-            written.add(file)
+            written.add(name)
             progress(count)
-        _remove_stale_files(folder, written)
-    return len(written) - 1
+        _remove_files(folder, earlier - written)
+        _rewrite_marker(marker, written, folder)
+    return len(written)
+
+
+def _rewrite_marker(marker: BinaryIO, names: Iterable[bytes], folder: Path) -> None:
+    with _translate_write_errors(folder / MARKER_FILE):
+        marker.seek(0)
+        marker.write(b"\n".join([_MARKER_HEADER, *sorted(names), b""]))
+        marker.truncate()
 
 
 @contextmanager
-def _export_lock(folder: Path) -> Iterator[None]:
-    """Lock the directory during an export, because two exports would delete each other's pages.
+def _export_lock(folder: Path) -> Iterator[BinaryIO]:
+    """Lock the directory, because two exports would delete each other's pages, and yield the open marker file.
 
     The lock is released when the process exits. It is held on the marker file, because network file systems lock only files
     that are open for writing.
@@ -71,14 +84,11 @@ def _export_lock(folder: Path) -> Iterator[None]:
     with _translate_write_errors(marker):
         if marker.is_symlink():
             marker.unlink()
-        descriptor = os.open(marker, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o666)
-    try:
+        descriptor = os.open(marker, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o666)
+    with os.fdopen(descriptor, "r+b", buffering=0) as file:
         with _translate_write_errors(marker):
             _lock_or_fail(descriptor, folder)
-            os.pwrite(descriptor, b"made by meshkit-chaos dashboard export\n", 0)
-        yield
-    finally:
-        os.close(descriptor)
+        yield file
 
 
 def _lock_or_fail(descriptor: int, folder: Path) -> None:
@@ -136,12 +146,13 @@ def _reject_foreign_directory(folder: Path) -> None:
         )
 
 
-def _remove_stale_files(folder: Path, written: set[Path]) -> None:
-    """Delete the pages, badges and evidence archives of an earlier export that this export did not write."""
-    bundles = (file for file in folder.rglob("*.tar.gz") if folder / "evidence" in file.parents)
-    for old in [*folder.rglob("*.html"), *folder.rglob("*.svg"), *bundles]:
-        if old not in written:
-            old.unlink()
+def _remove_files(folder: Path, names: set[bytes]) -> None:
+    """Delete the named files. The directory is searched for them, so that no name or symbolic link can lead outside it."""
+    for parent, _, files in os.walk(folder) if names else ():
+        for file in (Path(parent, name) for name in files):
+            if os.fsencode(file.relative_to(folder)) in names:
+                with _translate_write_errors(file):
+                    file.unlink()
 
 
 def collect_evidence_files(

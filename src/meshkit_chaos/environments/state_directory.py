@@ -27,7 +27,6 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 STATE: Final = "environment.json"
 LEASE: Final = "lease"
 QUARANTINE: Final = "quarantine.json"
-_UNCHECKED_DATA: Final = "unchecked-data.json"
 OPEN_RUN: Final = "open-run"
 T = TypeVar("T", bound=Struct)
 _MARKER: Final = re.compile(r"[0-9A-HJKMNP-TV-Z]{26}")
@@ -291,21 +290,6 @@ def load_open_run(folder: Path) -> OpenRun | None:
 def clear_open_run(folder: Path) -> None:
     """Remove the record that a run is in progress in an environment."""
     (folder / OPEN_RUN).unlink(missing_ok=True)
-
-
-def save_unchecked_data(folder: Path, run: OpenRun) -> None:
-    """Record that a run's upgrade was undone without a check of the members' data."""
-    write_durably(folder / _UNCHECKED_DATA, encode_pretty(run))
-
-
-def load_unchecked_data(folder: Path) -> OpenRun | None:
-    """Return the last run in an environment if its upgrade was undone without a check of the data, or else None."""
-    return _load_marker_file(folder / _UNCHECKED_DATA, OpenRun, fallback=lambda _: OpenRun(run=str(folder)))
-
-
-def clear_unchecked_data(folder: Path) -> None:
-    """Remove the record that an upgrade was undone without a check of the data."""
-    (folder / _UNCHECKED_DATA).unlink(missing_ok=True)
 
 
 def _load_marker_file(path: Path, kind: type[T], *, fallback: Callable[[str], T]) -> T | None:

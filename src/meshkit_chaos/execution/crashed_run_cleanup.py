@@ -26,7 +26,6 @@ from meshkit_chaos.environments.state_directory import (
     load_open_run,
     load_owned_state,
     load_quarantine,
-    load_unchecked_data,
     save_open_run,
 )
 from meshkit_chaos.errors import (
@@ -54,7 +53,7 @@ from meshkit_chaos.run.rollback_after_crash import (
     read_events,
     undo_run,
 )
-from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED, NOT_RESTORED
+from meshkit_chaos.run.version_restoration import NEEDS_ACCEPTANCE, NOT_RESTORED
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
 from meshkit_chaos.run_journal.completed_run_data import fault_windows
@@ -124,8 +123,6 @@ def recover(
             result = _recover_under_lease(run, None, options, history=history, lease_name=lease, wait=wait)
             # An active run that was not named as the target must not change the exit code.
             recovered.append(replace(result, left=()) if result.left == (_STILL_IN_PROGRESS,) else result)
-    unchecked = _find_runs_with_unchecked_data(target) if target or options.description is None else ()
-    recovered += (RecoveredRun(run=run, message=DATA_NOT_CHECKED) for run in unchecked if run not in dict(targets))
     return [*recovered, *(_describe_torn_down_run(run) for run in _find_dirty_runs(target) if run not in dict(targets))]
 
 
@@ -139,21 +136,6 @@ def _find_local_deployments(parent: Path) -> Iterator[Path]:
             started = read_events(run).started
             if started is not None and started.deployed and (started.owner, started.boot) == (os.getuid(), boot_id()):
                 yield run
-
-
-def _find_runs_with_unchecked_data(target: str | None) -> list[Path]:
-    """Return the runs of a results directory or environment, by default of all environments, whose data was not checked."""
-    in_results = [run for run in sorted(Path(target).glob("runs/*/*")) if _has_unchecked_data(run)] if target else []
-    markers = (load_unchecked_data(environment_folder(name)) for name in list_environment_ids() if target in (None, name))
-    return in_results or [Path(marker.run) for marker in markers if marker is not None]
-
-
-def _has_unchecked_data(run: Path) -> bool:
-    """Return whether the watchdog or ``recover`` has undone a run's upgrade. Neither reads the members' data."""
-    try:
-        return any(one.message == DATA_NOT_CHECKED for _, one in read_events(run).of(ev.ProblemNoted))
-    except (ChaosError, OSError):  # there may be no journal
-        return False
 
 
 def _recover_lost_runs(description: EnvironmentDescription) -> list[RecoveredRun]:
@@ -268,7 +250,7 @@ def _recover_run(
     if outcome.left:
         hint = (
             ""  # that reason has its own advice
-            if any(one.startswith(NOT_RESTORED) for one in outcome.left)
+            if any(one.startswith((NOT_RESTORED, *NEEDS_ACCEPTANCE)) for one in outcome.left)
             else "; if the new build was deployed on purpose, add --accept"
             if any(one.endswith(BUILD_DIFFERENCES) for one in outcome.left)
             else "; recover again once that has settled or you have restored it, or add --accept to keep the change"
@@ -282,7 +264,6 @@ def _recover_run(
         upgraded = f", including the new version on {format_list(outcome.upgraded)}" if outcome.upgraded else ""
         return RecoveredRun(run=run, message=f"accepted the current state; any remaining change stays{upgraded}")
     message = "rolled back; the environment is clean" if outcome.acted else "nothing to roll back"
-    message += f"; {DATA_NOT_CHECKED}" if _has_unchecked_data(run) else ""
     return RecoveredRun(run=run, message=message)
 
 

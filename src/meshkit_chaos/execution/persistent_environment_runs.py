@@ -41,6 +41,7 @@ from meshkit_chaos.network.member_http_clients import require_usable_certificate
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.plan.data_destruction import reject_data_destruction
 from meshkit_chaos.plan.upgrade_steps import require_upgrade_permission
+from meshkit_chaos.plan.write_permission import find_writers
 from meshkit_chaos.run.rollback_after_crash import (
     describe_leftovers,
     is_cleaned_up,
@@ -55,6 +56,7 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_list
 
 
 class PersistentRunTarget:
@@ -115,15 +117,15 @@ class PersistentRunTarget:
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
         """Permit the external commands that the scenarios define, or raise CannotRun if there are any and ``allow`` is false.
 
-        The environment's own commands were permitted when it was registered. Also raises CannotRun if a workload would write
-        to a system that was not deployed here, unless that was allowed.
+        The environment's own commands were permitted when it was registered. Also raises CannotRun if a workload or check would
+        write to a system that was not deployed here, unless that was allowed.
         """
         require_upgrade_permission(scenarios, self.description, allowed=self._allow_upgrade, environment_id=self._id)
-        writing = [workload.name for scenario in scenarios for workload in scenario.workloads if workload.writes]
-        if writing and not self._allow_writes and not is_deployed(self.description):
+        writers = find_writers(scenarios, self.description)
+        if writers and not self._allow_writes and not is_deployed(self.description):
             raise CannotRun(
-                f"the workload {writing[0]} would write to {self._id}, which meshkit-chaos did not deploy",
-                hint="add --allow-writes; the workload uses keys that are unique to each run, and does not delete them",
+                f"{format_list(writers)} would write to {self._id}, which meshkit-chaos did not deploy",
+                hint="add --allow-writes if the test data may stay there; a check can also overwrite your own data",
             )
         self._allowed_commands = grant_commands(scenario_commands(scenarios), allow=allow)
 
@@ -159,7 +161,6 @@ class PersistentRunTarget:
         environment.allow(self._allowed_commands)
         marker = OpenRun(run=str(run.folder.absolute()), id=run.run)
         env_state.save_open_run(self._folder, marker)
-        env_state.clear_unchecked_data(self._folder)
         request = build_run_request(
             plan,
             environment,

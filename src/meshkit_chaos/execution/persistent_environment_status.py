@@ -21,11 +21,10 @@ from meshkit_chaos.environments.state_directory import (
     load_open_run,
     load_owned_state,
     load_quarantine,
-    load_unchecked_data,
 )
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, EnvironmentProblem
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, DATA_NOT_CHECKED, NOT_RESTORED, format_recover_command
+from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, NOT_RESTORED, format_recover_command
 from meshkit_chaos.text_formatting import format_list
 
 
@@ -48,7 +47,6 @@ class EnvironmentStatus:
     found_by_run: bool = False
     open_run: str = ""
     needs_recover: bool = False
-    warning: str = ""
     upgraded: tuple[str, ...] = ()
 
     @property
@@ -68,7 +66,6 @@ class EnvironmentStatus:
             "dirty": list(self.dirty),
             "open_run": self.open_run,
             "needs_recover": self.needs_recover,
-            **({"warning": self.warning} if self.warning else {}),
             **({"upgraded": list(self.upgraded)} if self.upgraded else {}),
         }
 
@@ -86,7 +83,6 @@ class EnvironmentStatus:
         return [
             f"{self.id}: {states or 'not deployed'}{run}{dirty_note}",
             *(f"  - {difference}" for difference in self.dirty),
-            *([f"  warning: {self.warning}"] if self.warning else []),
             *([f"  upgraded to the new version: {format_list(self.upgraded)}"] if self.upgraded else []),
             *unknown_lines,
             *format_addresses(self.addresses, self.location),
@@ -121,7 +117,6 @@ def check_environment_status(environment_id: str) -> EnvironmentStatus:
         found_by_run=quarantine is not None,
         open_run=unfinished.run if unfinished is not None else "",
         needs_recover=unfinished is not None and not is_held(folder, by="`env status`"),
-        warning=f"after the run in {unchecked.run}, {DATA_NOT_CHECKED}" if (unchecked := load_unchecked_data(folder)) else "",
         upgraded=upgraded,
     )
 

@@ -15,7 +15,7 @@ from meshkit_chaos.environments.environment_from_saved_state import open_environ
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, StandingEnvironment, load_driver
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
-from meshkit_chaos.environments.state_directory import clear_unchecked_data, hold_lease, load_open_run, load_quarantine
+from meshkit_chaos.environments.state_directory import hold_lease, load_open_run, load_quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.deployment_origin import save_origin
 from meshkit_chaos.execution.environment_per_run import grant_commands
@@ -64,7 +64,6 @@ def deploy_persistent(
                 shutil.rmtree(folder)  # the environment never came up
             raise
         mark_accepted(folder)  # discard the rollback state of an earlier environment with this id
-        clear_unchecked_data(folder)
     return members, *locate_members(folder, environment.state)
 
 

@@ -21,6 +21,7 @@ from meshkit_chaos.scenario.environment_file_model import (
     MetricsSettings,
 )
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
+from meshkit_chaos.slo.probe import ActiveCheck, Probe
 from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.text_formatting import format_duration
 
@@ -216,6 +217,15 @@ def _if_entries_changed(old: Mapping[str, Any], new: Mapping[str, Any]) -> str:
     return ", ".join(f"a different {name}" if present else f"without {name}" for name, present in changed)
 
 
+def _without_writes(value: Any) -> Any:
+    """Return a probe, a check or a mapping of checks without the key ``writes``, which changes no measurement."""
+    if isinstance(value, dict):
+        return {name: _without_writes(check) for name, check in value.items()}
+    if isinstance(value, Probe):
+        return structs.replace(value, check=_without_writes(value.check))
+    return structs.replace(value, writes=UNSET) if isinstance(value, ActiveCheck) else value
+
+
 def _if_members_removed(old: Iterable[Any], new: Iterable[Any]) -> str:
     """Describe the members that were removed.
 
@@ -374,7 +384,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "band": _if_threshold_widened,
         "kind": _any_change,
         "source": _any_change,
-        "probe": _any_change,
+        "probe": lambda old, new: _any_change(_without_writes(old), _without_writes(new)),
         "description": _ignore_change,
         "missing": _if_changed_to("skip"),
         "alert": _any_change,
@@ -429,7 +439,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "kind": _any_change,
         "class_name": _any_change,
         "members": _if_members_removed,
-        "roles": _if_entries_changed,
+        "roles": lambda old, new: _if_entries_changed(_without_writes(old), _without_writes(new)),
         "metrics": _compare_nested,
         "levers": _if_entries_changed,
         "named_levers": _if_entries_changed,

@@ -169,8 +169,8 @@ def judge_problems(record: Record) -> Iterator[Finding]:
         yield Finding(
             about="outcome",
             id=f"problem-{entry.seq}",
-            verdict="inconclusive",
+            verdict="fail" if event.lost_writes else "inconclusive",
             sentence=f"{event.where}: {event.message}",
             evidence=(entry.seq,),
-            informational=not event.rules_out_pass and (not disturbed or event.outside_at is UNSET),
+            informational=not (event.rules_out_pass or event.lost_writes) and (not disturbed or event.outside_at is UNSET),
         )

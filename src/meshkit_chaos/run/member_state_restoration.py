@@ -37,7 +37,7 @@ from meshkit_chaos.run.fault_rollback_verification import (
 )
 from meshkit_chaos.run.owner_changes import OwnerChanges
 from meshkit_chaos.run.process_stability import find_hit_processes, find_unstable_processes
-from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, DATA_NOT_CHECKED, NOT_RESTORED, restore_first_version
+from meshkit_chaos.run.version_restoration import NEEDS_ACCEPTANCE, NOT_RESTORED, restore_first_version
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -48,7 +48,7 @@ _POLL_INTERVAL_S: Final = 1.0
 _MIN_READY_TIMEOUT_NS: Final = 3 * 10**9
 """The minimum time that a member gets to become ready again. Its environment may allow more."""
 _UPGRADE_KEPT: Final = "the upgrade was not undone"
-_NEEDS_OWNER: Final = (BROKEN_BY_RESTORING, NOT_RESTORED, _UPGRADE_KEPT)
+_NEEDS_OWNER: Final = (*NEEDS_ACCEPTANCE, NOT_RESTORED, _UPGRADE_KEPT)
 """After one of these problems, the watchdog leaves the members' versions alone."""
 EventRecorder = Callable[[ev.AnyEvent], None]
 
@@ -73,7 +73,6 @@ class MemberRestorer:
         self._owner_changes, self._skipped = owner_changes, set[str]()
         self._environment = environment
         self._description = description
-        self.has_unchecked_data = False
         self._record = record
         self._record_event = record_event
         self._clock = clock
@@ -84,7 +83,7 @@ class MemberRestorer:
         self._problems: dict[str, str] = {}
         self._has_ended_fault = False
         verified = record.last(ev.EnvironmentVerified)
-        lasting = (BROKEN_BY_RESTORING,) if owner_changes is None else _NEEDS_OWNER
+        lasting = NEEDS_ACCEPTANCE if owner_changes is None else _NEEDS_OWNER
         self._version_problems = tuple(one for one in verified[1].differences if one.startswith(lasting)) if verified else ()
 
     async def restore(self, *, keep_versions: bool = False) -> tuple[str, ...]:
@@ -134,9 +133,6 @@ class MemberRestorer:
             self._version_problems = await restore_first_version(
                 self._environment, self._description, interrupted=interrupted, rolled_back=self._find_rolled_back()
             )
-            if not self._version_problems:
-                self.has_unchecked_data = True
-                self._record_event(ev.ProblemNoted(where="upgrade", message=DATA_NOT_CHECKED))
         for window in upgrades:
             await self._revert(window.node, window.members, window.undo)
 

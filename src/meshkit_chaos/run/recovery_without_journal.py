@@ -15,9 +15,9 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment
 from meshkit_chaos.environments.protocol import ChangesVersions, CleansUpOtherRuns, HasHealthChecks
+from meshkit_chaos.environments.state_directory import OpenRun, Quarantine, load_open_run, load_quarantine, save_quarantine
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState, Resume, Start, lever_name
-from meshkit_chaos.logs import logger
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops
 from meshkit_chaos.run.fault_rollback_verification import describe_not_running, describe_not_serving, run_undo_calls
 from meshkit_chaos.run.member_state_restoration import ready_timeout_ns, undo_timeout_ns
@@ -27,7 +27,7 @@ from meshkit_chaos.run.rollback_after_crash import (
     lease_for_recovery,
     mark_accepted,
 )
-from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED, restore_first_version
+from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED, NEEDS_ACCEPTANCE, restore_first_version
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo.probe import ReadyCheck
 
@@ -63,26 +63,35 @@ async def recover_without_journal(folder: Path, run_folder: Path, *, known_dirty
         environment = _open_existing(folder)
         try:
             if not is_deployed(environment.state.description):
-                result = await _recover_attached(environment, known_dirty=known_dirty)
+                result = await _recover_attached(environment, folder, known_dirty=known_dirty)
                 if (known_dirty or result.acted) and not result.left:
                     looping = await describe_crash_loops(environment, (), restarted=environment.capabilities().members)
                     result = RecoveryResult(acted=result.acted, left=(*looping, _MANUAL_REPAIR_HINT) if looping else ())
-            elif not (result := await _undo_upgrade(environment)).left:
+            elif not (result := await _undo_upgrade(environment, folder)).left:
                 result = replace(_check_deployed(await environment.observe(), folder, run_folder), acted=result.acted)
         finally:
             await environment.close()
+        result = replace(result, left=result.left or _find_data_problems(folder))
         if not result.left:
             mark_accepted(folder)  # a journal that turns up later must not cause another rollback
         return result
 
 
-async def _undo_upgrade(environment: StandingEnvironment) -> RecoveryResult:
-    """Restore the first version of the members that a run has left upgraded."""
+async def _undo_upgrade(environment: StandingEnvironment, folder: Path) -> RecoveryResult:
+    """Restore the first version of the members that a run has left upgraded, and mark their data as unchecked."""
     acted = isinstance(environment, ChangesVersions) and bool(await environment.member_versions.find_upgraded_members())
+    if acted and not _find_data_problems(folder):  # first, because afterwards nothing shows that there was an upgrade
+        run = load_quarantine(folder) or load_open_run(folder) or OpenRun(run="")
+        with suppress(OSError):  # a full disk must not prevent the rollback
+            save_quarantine(folder, Quarantine(run=run.run, id=run.id, differences=(DATA_NOT_CHECKED,)))
     left = await restore_first_version(environment, environment.state.description)
-    if acted and not left:
-        logger.warning(f"warning: {DATA_NOT_CHECKED}")
-    return RecoveryResult(acted=acted, left=left)
+    is_marked = left == _find_data_problems(folder)  # the caller then reports it last, after its other repairs
+    return RecoveryResult(acted=acted, left=() if is_marked else left)
+
+
+def _find_data_problems(folder: Path) -> tuple[str, ...]:
+    quarantine = load_quarantine(folder)
+    return tuple(one for one in quarantine.differences if one.startswith(NEEDS_ACCEPTANCE)) if quarantine else ()
 
 
 def _open_existing(folder: Path) -> StandingEnvironment:
@@ -107,7 +116,7 @@ def _check_deployed(states: dict[str, MemberState], folder: Path, run_folder: Pa
     )
 
 
-async def _recover_attached(environment: StandingEnvironment, *, known_dirty: bool) -> RecoveryResult:
+async def _recover_attached(environment: StandingEnvironment, folder: Path, *, known_dirty: bool) -> RecoveryResult:
     """Check the members of an existing system that the tool attaches to, and repair them if a run broke it.
 
     With ``known_dirty``, stopped members are started and paused ones resumed. Other problems are only reported, because they
@@ -115,7 +124,7 @@ async def _recover_attached(environment: StandingEnvironment, *, known_dirty: bo
     """
     if still_active := await environment.quiesce():
         return RecoveryResult(acted=False, left=still_active)
-    if (upgrade := await _undo_upgrade(environment)).left:
+    if (upgrade := await _undo_upgrade(environment, folder)).left:
         return upgrade
     problems = await _find_problems(environment, check_health=known_dirty)
     cleaned_up = upgrade.acted or (isinstance(environment, CleansUpOtherRuns) and bool(environment.cleaned_up_after))

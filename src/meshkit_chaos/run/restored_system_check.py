@@ -58,15 +58,18 @@ async def find_bad_indicators(
 
 async def find_lost_values(
     plan: Plan, workloads: WorkloadRunner, stored: Mapping[str, set[Hashable]], clock: Clock
-) -> list[str]:
-    """Describe the ``stored`` values of the workloads that no member returns within the rollback's time limit."""
-    until, missing = clock.monotonic_ns() + plan.scenario.rollback.within.ns, dict(stored)
+) -> tuple[list[str], list[str]]:
+    """Describe the ``stored`` values of the workloads that no member returns within the rollback's time limit.
+
+    Return the losses, and separately the workloads whose last read no member answered, because their values may still exist.
+    """
+    until, missing, found = clock.monotonic_ns() + plan.scenario.rollback.within.ns, dict(stored), dict[str, set[Hashable]]()
     while any(missing.values()) and clock.monotonic_ns() < until:
         await asyncio.sleep(_READ_INTERVAL_S)
         found = await workloads.read_stored_values()
         missing = {name: values - found.get(name, set()) for name, values in missing.items()}
-    return [
-        f"it lacks at least {format_count(len(values), 'value')} of the workload {name}"
-        for name, values in missing.items()
-        if values
-    ]
+    counts = {name: format_count(len(values), "value") for name, values in missing.items() if values}
+    return (
+        [f"lacks at least {count} of the workload {name}" for name, count in counts.items() if name in found],
+        [f"answers no read of the workload {name}" for name in counts if name not in found],
+    )

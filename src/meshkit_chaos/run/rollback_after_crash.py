@@ -22,7 +22,6 @@ from meshkit_chaos.environments.member_log_collection import LOGS
 from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.secret_redaction_and_scan import build_event_redactor, find_leaks
 from meshkit_chaos.environments.state_directory import (
-    OpenRun,
     Quarantine,
     clear_open_run,
     hold_lease,
@@ -30,7 +29,6 @@ from meshkit_chaos.environments.state_directory import (
     load_open_run,
     load_quarantine,
     save_quarantine,
-    save_unchecked_data,
 )
 from meshkit_chaos.errors import CannotRun, JournalDamaged, JournalUnwritable
 from meshkit_chaos.run.member_state_restoration import UNDO_TIMEOUT_NS, MemberRestorer
@@ -382,9 +380,6 @@ class _Recovery:
         finally:
             await environment.close()
         assert self._record.started is not None
-        if restorer.has_unchecked_data:
-            with contextlib.suppress(OSError):
-                save_unchecked_data(self._folder, OpenRun(run=str(self._run_folder), id=self._record.started.run))
         if not left:
             if self._journal is None or not self._record.crashed:  # a journal that stays dirty must not cause another rollback
                 with contextlib.suppress(OSError):

@@ -48,7 +48,7 @@ from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, Sampl
 from meshkit_chaos.run.scenario_prerequisite_checks import check_prerequisites
 from meshkit_chaos.run.state_machine import State, expected_unavailable, step
 from meshkit_chaos.run.unexpected_exits import DeathDetector
-from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, DATA_NOT_CHECKED, restore_first_version
+from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, restore_first_version
 from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal
@@ -481,20 +481,28 @@ class Engine:
         stored, versions = await self._workloads.read_stored_values(), self._executor.versions
         stored = {name: added | stored.get(name, set()) for name, added in self._required_values().items()}
         if problems := await restore_first_version(
-            self._environment, self._plan.environment, interrupted=versions.interrupted, rolled_back=versions.rolled_back
+            self._environment,
+            self._plan.environment,
+            interrupted=versions.interrupted,
+            rolled_back=versions.rolled_back,
+            checks_data=True,
         ):
             return (*problems, *(await compare_with_fingerprint(self._environment, self._before))[1])
         versions.note_restored()
         if not any(stored.values()):
-            self.emit(ev.ProblemNoted(where="upgrade", message=f"{DATA_NOT_CHECKED}; a `set` workload can check that"))
+            message = "the first version runs again, but its data was not checked; a `set` workload can check that"
+            self.emit(ev.ProblemNoted(where="upgrade", message=message))
         until = self._clock.monotonic_ns() + self._plan.scenario.rollback.within.ns
         while (differences := (await self._compare_with_fingerprint())[1]) and self._clock.monotonic_ns() < until:  # noqa: ASYNC110  # the state is polled
             await asyncio.sleep(kind_of(self._plan.environment).look_every_s)
-        bad, lost = await asyncio.gather(
+        bad, (lost, unread) = await asyncio.gather(
             self._find_bad_indicators(indicators=self._good_before),
             find_lost_values(self._plan, self._workloads, stored, self._clock),
         )
-        return differences or tuple(f"{BROKEN_BY_RESTORING}: {problem}" for problem in (*bad, *lost))
+        for problem in lost:
+            self.emit(ev.ProblemNoted(where="upgrade", message=f"the restored first version {problem}", lost_writes=True))
+        problems = (*(() if differences else bad), *(f"it {problem}" for problem in (*lost, *unread)))
+        return (*differences, *(f"{BROKEN_BY_RESTORING}: {problem}" for problem in problems))
 
     def _required_values(self) -> dict[str, set[Hashable]]:
         """Return the acknowledged values that the restored version must have, even if the members no longer return them."""

@@ -19,14 +19,19 @@ from meshkit_chaos.slo import Duration
 
 NOT_RESTORED: Final = "the first version could not be restored"
 BROKEN_BY_RESTORING: Final = "the first version runs again, but needs a repair and then `meshkit-chaos recover --accept`"
-DATA_NOT_CHECKED: Final = "the first version runs again, but its data was not checked, and the new version may have changed it"
+DATA_NOT_CHECKED: Final = (
+    "the new version may have changed the data, and no run checked it after the rollback; check it, and then use "
+    "`meshkit-chaos recover --accept`"
+)
+NEEDS_ACCEPTANCE: Final = (BROKEN_BY_RESTORING, DATA_NOT_CHECKED)
+"""The problems that only the owner can declare solved."""
 _POLL_INTERVAL_S: Final = 0.5
 _ADVICE: Final = "to keep the new version, use `meshkit-chaos recover --accept --wait 5m`"
 
 
 def format_recover_command(environment_id: str, differences: Collection[str]) -> str:
     """Return the command that clears a dirty environment. A plain ``recover`` cannot verify that data was repaired."""
-    needs_acceptance = any(one.startswith(BROKEN_BY_RESTORING) for one in differences)
+    needs_acceptance = any(one.startswith(NEEDS_ACCEPTANCE) for one in differences)
     return f"meshkit-chaos recover {environment_id}" + " --accept --wait 5m" * needs_acceptance
 
 
@@ -36,12 +41,14 @@ async def restore_first_version(
     *,
     interrupted: Collection[str] = (),
     rolled_back: Collection[str] = (),
+    checks_data: bool = False,
 ) -> tuple[str, ...]:
     """Roll back one member at a time, and return the reason if that fails.
 
     The old version may reject data that the new one wrote. The first member that fails therefore gets the new version again,
     and the others are left running. The ``interrupted`` members may have been stopped, but not started with the new version.
     A step or an interrupted attempt may have returned the ``rolled_back`` members to the old version, so they are watched too.
+    Unless the caller ``checks_data`` afterwards, a member that has run the new version leaves the problem ``DATA_NOT_CHECKED``.
     """
     if not isinstance(environment, ChangesVersions):
         return ()
@@ -62,7 +69,7 @@ async def restore_first_version(
         return (f"{NOT_RESTORED}: {error.with_hint}",)
     except EnvironmentProblem as error:
         return (f"the members' versions could not be checked: {error.with_hint}",) if description.upgrade else ()
-    return ()
+    return (DATA_NOT_CHECKED,) if (upgraded or rolled_back) and not checks_data else ()
 
 
 async def _restore_and_watch(

@@ -174,7 +174,10 @@ class _RunningWorkload:
         return True
 
     async def read_stored_values(self) -> set[Hashable]:
-        """Return each key and value that any member holds, without recording the reads."""
+        """Return each key and value that any member holds, without recording the reads.
+
+        Raises EnvironmentProblem if no member answers every read.
+        """
         client, found, silent = self._open_client(), set[Hashable](), set[str]()
         try:
             for key, member in product(self._keys, self._members):
@@ -191,6 +194,8 @@ class _RunningWorkload:
                     )
         finally:
             await client.close()
+        if silent.issuperset(self._members):
+            raise EnvironmentProblem("no member answered")
         return set() if self.workload.model == "register" and len(found) > len(self._keys) else found  # a member lags
 
     async def _perform(
@@ -363,7 +368,7 @@ class WorkloadRunner:
         return {name: set(running.added) for name, running in self._workloads.items()}
 
     async def read_stored_values(self) -> dict[str, set[Hashable]]:
-        """Return what the system holds for each workload that has a ``read`` operation. Call this after ``finish``."""
+        """Return what the system holds for each workload whose ``read`` a member answers. Call this after ``finish``."""
         found = {}
         for name, running in self._workloads.items():
             if "read" in running.workload.operations:

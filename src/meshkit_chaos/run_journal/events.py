@@ -457,7 +457,8 @@ class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     member or erase its data, ``replaced_at`` is the time of that, and later misses are excused. Both are set if the
     replacement may have hidden a failure. ``delays`` is a period by which the platform can have prolonged an outage.
     With ``ends_observation``, the run only waits for health checks from now on, and later samples are not evaluated.
-    With ``rules_out_pass``, the run is at best inconclusive.
+    With ``rules_out_pass``, the run is at best inconclusive. With ``lost_writes``, restoring the environment lost data, and the
+    run fails.
     """
 
     where: str
@@ -467,6 +468,7 @@ class ProblemNoted(Event, frozen=True, kw_only=True, tag="problem.noted"):
     erased: bool | UnsetType = UNSET
     ends_observation: bool | UnsetType = UNSET
     rules_out_pass: bool | UnsetType = UNSET
+    lost_writes: bool | UnsetType = UNSET
     delays: tuple[int, int] | UnsetType = UNSET
 
 

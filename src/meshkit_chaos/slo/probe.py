@@ -36,6 +36,7 @@ class HttpCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="http"
     path: str | None = None
     equals: str | float | bool | None = None
     equals_path: str | None = None
+    writes: bool | UnsetType = UNSET
 
 
 class TcpCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="tcp"):
@@ -51,6 +52,7 @@ class TcpCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="tcp"):
     expect: str | None = None
     until: str | None = None
     binary: bool = False
+    writes: bool | UnsetType = UNSET
 
     def spoken(self, text: str) -> bytes:
         """Encode one of the check's strings as the bytes on the wire, resolving byte escapes if ``binary`` is set."""
@@ -61,13 +63,16 @@ class CommandCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="co
     """A check that runs a command without a shell, and succeeds if it exits with code 0."""
 
     argv: tuple[str, ...]
+    writes: bool | UnsetType = UNSET
 
 
 class ReadyCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="ready"):
     """A check that reads Docker's health status of a member, or the Ready condition of its pod. Only probes use it."""
 
 
-Check = HttpCheck | TcpCheck | CommandCheck | ReadyCheck
+ActiveCheck = HttpCheck | TcpCheck | CommandCheck
+"""The checks that contact a member. Their ``writes`` is true if they change its data, and is otherwise not recorded."""
+Check = ActiveCheck | ReadyCheck
 
 
 class WorkloadCheck(Struct, frozen=True, kw_only=True, tag_field="check", tag="workload"):

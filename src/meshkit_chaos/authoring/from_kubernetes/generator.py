@@ -64,7 +64,8 @@ def generate_files(snapshot: Snapshot, *, pack: Pack | None, members: Sequence[s
 
 def first_command(draft: Draft) -> str:
     """Return the command that gives the first verdict."""
-    return "meshkit-chaos run --tag smoke" + (" --allow-writes" if "\nworkloads:" in draft.files[SCENARIOS] else "")
+    writes = "\nworkloads:" in draft.files[SCENARIOS] or any("writes: true" in text for text in draft.files.values())
+    return "meshkit-chaos run --tag smoke" + " --allow-writes" * writes
 
 
 def _check_request(pods: Sequence[Sequence[Container]], members: Sequence[str]) -> None:

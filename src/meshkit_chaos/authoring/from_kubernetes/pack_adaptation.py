@@ -42,8 +42,6 @@ def adapt_pack(draft: Draft, pack: Pack, *, members: Sequence[Container], snapsh
     draft.keys["ready"] = base["ready"]
     # Both run programs on this machine, which cannot resolve the members' names.
     draft.keys["remove"] = [key for key in ("clients", "named_levers") if key in base]
-    if pack.name != "meshkit":
-        draft.notes.append("the pack's probes and workloads may write test data to the system")
     extra = _POD_START_S + max(one.health_delay_s for one in members)
     waits = r"((?:rollback: \{|steady_state: \{for: \w+, |indicator: [\w-]+, )within: |until: [\w-]+, timeout: )(\d+)s"
     rewrite(draft, waits, lambda found: f"{found[1]}{int(found[2]) + extra}s")

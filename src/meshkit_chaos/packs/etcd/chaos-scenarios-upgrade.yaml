@@ -24,6 +24,7 @@ indicators:
     description: every member has a leader and takes part
   writes:
     probe:
+      writes: true
       http:
         method: POST
         url: http://${member.host}:${member.port.client}/v3/kv/put

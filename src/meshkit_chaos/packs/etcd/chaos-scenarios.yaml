@@ -21,6 +21,7 @@ indicators:
     description: exactly one member says that it leads
   writes:
     probe:
+      writes: true
       http:
         method: POST
         url: http://${member.host}:${member.port.client}/v3/kv/put

@@ -15,6 +15,7 @@ defaults:
 indicators:
   writes:
     probe:
+      writes: true
       tcp:
         address: ${member.host}:${member.port.sql}
         binary: true

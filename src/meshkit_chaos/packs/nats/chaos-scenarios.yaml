@@ -29,6 +29,7 @@ indicators:
     description: exactly one server says that it leads the cluster
   writes:
     probe:
+      writes: true
       tcp:
         address: ${member.host}:${member.port.client}
         send: "CONNECT {\"verbose\":false${var.login}}\r\nSUB _INBOX.${member.name} 1\r\nPUB chaos.probe _INBOX.${member.name} 4\r\nping\r\n"
@@ -79,6 +80,7 @@ scenarios:
     prerequisites: &stream
       - name: stream                   # the first request creates the stream, and later requests find it
         check:
+          writes: true
           tcp:
             address: ${member.host}:${member.port.client}
             send: "CONNECT {\"verbose\":false${var.login}}\r\nSUB _INBOX.make 1\r\nPUB $JS.API.STREAM.CREATE.CHAOS _INBOX.make 73\r\n\

@@ -15,6 +15,7 @@ defaults:
 indicators:
   publish:
     probe:
+      writes: true
       http:
         method: POST
         url: http://${member.host}:${member.port.api}/api/exchanges/%2F/amq.default/publish

@@ -18,6 +18,7 @@ defaults:
 indicators:
   write-a:
     probe:
+      writes: true
       tcp:
         address: ${member.host}:${member.port.client}
         send: "${var.login}SET chaos:{a} 1\r\nPING\r\n"
@@ -28,6 +29,7 @@ indicators:
     good: "== 1"
   write-b:
     probe:
+      writes: true
       tcp:
         address: ${member.host}:${member.port.client}
         send: "${var.login}SET chaos:{b} 1\r\nPING\r\n"
@@ -39,6 +41,7 @@ indicators:
     description: exactly one node takes writes for b
   write-c:
     probe:
+      writes: true
       tcp:
         address: ${member.host}:${member.port.client}
         send: "${var.login}SET chaos:{c} 1\r\nPING\r\n"

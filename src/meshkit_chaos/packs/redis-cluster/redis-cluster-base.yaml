@@ -31,6 +31,7 @@ ready:
 
 roles:
   master-of-b:                        # the master that owns the slot of key b, and one third of all slots
+    writes: true
     tcp:
       address: ${member.host}:${member.port.client}
       send: "${var.login}SET chaos:{b} 1\r\nPING\r\n"

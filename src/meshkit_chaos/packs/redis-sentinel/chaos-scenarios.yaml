@@ -18,6 +18,7 @@ defaults:
 indicators:
   one-writer:
     probe:
+      writes: true
       tcp:
         address: ${member.host}:${member.port.main}
         send: "${var.login}SET chaos 1\r\nPING\r\n"

@@ -24,6 +24,7 @@ indicators:
     description: exactly one server says that it leads
   writes:
     probe:
+      writes: true
       tcp:
         address: ${member.host}:${member.port.client}
         send: ${var.session}${var.node}${var.end}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, Any, ClassVar, Final
 
+from msgspec import structs
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.slo import Check, CommandCheck, HttpCheck, TcpCheck
@@ -158,6 +159,10 @@ class CheckText(StrictModel):
         "Run a program, given as a list of arguments and without a shell. The check succeeds if the program exits with code 0.",
         examples=[["pg_isready", "--host", "${member.host}"]],
     )
+    writes: bool | None = optional_key(
+        "Set this if the check changes data. On a system that meshkit-chaos did not deploy, it then needs `--allow-writes`.",
+        default=False,
+    )
 
     @model_validator(mode="after")
     def _require_one_check_type(self) -> CheckText:
@@ -171,9 +176,6 @@ class CheckText(StrictModel):
 
     def value(self) -> Check:
         """Convert to the frozen HTTP, TCP or command check."""
-        if self.http is not None:
-            return self.http.value()
-        if self.tcp is not None:
-            return self.tcp.value()
-        assert self.command is not None
-        return CommandCheck(argv=self.command)
+        request = self.http or self.tcp
+        check = request.value() if request is not None else CommandCheck(argv=self.command or ())
+        return structs.replace(check, writes=True) if self.writes else check
