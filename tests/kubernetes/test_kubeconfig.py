@@ -259,4 +259,4 @@ def test_first_kubeconfig_to_set_a_value_wins(tmp_path: Path, golden) -> None:
     with pytest.raises(CannotRun) as raised:
         load_context("c", variables)
     assert str(raised.value) == golden
-    assert raised.value.hint == "available: a, b"
+    assert raised.value.hint.startswith("available: a, b;")

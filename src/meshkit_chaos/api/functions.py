@@ -52,6 +52,7 @@ def run(
     environment: Environment | StrPath | None = None,
     tags: Iterable[str] = (),
     variables: Mapping[str, object] | None = None,
+    context: str | None = None,
     subject: Mapping[str, object] | None = None,
     seed: int | None = None,
     repeat: int | None = None,
@@ -81,6 +82,7 @@ def run(
     _check_type("allow_writes", allow_writes, bool, "True or False")
     _check_type("allow_upgrade", allow_upgrade, bool, "True or False")
     _check_type("allow_cordon", allow_cordon, bool, "True or False")
+    _check_type("context", context, str | None, "the name of a kubeconfig context")
     _check_range("seed", seed, 0, MAX_SEED)
     _check_range("repeat", repeat, 1, MAX_REPEAT)
     _check_range("retries", retries, 0, MAX_REPEAT)
@@ -104,7 +106,7 @@ def run(
         subject=pin_subject(_stringify_values(subject), Path()) if subject else {},
         out=_optional_path(out),
     )
-    with Worker(run_job, target, options) as worker:
+    with Worker(run_job, target, options, context=context) as worker:
         return worker.receive(Result, cancel=cancel)
 
 
@@ -127,7 +129,7 @@ def evaluate(directory: StrPath, *, file: StrPath | None = None) -> Result:
 
 @contextmanager
 def start_environment(
-    file: StrPath, *, variables: Mapping[str, object] | None = None, allow_commands: bool = False
+    file: StrPath, *, variables: Mapping[str, object] | None = None, context: str | None = None, allow_commands: bool = False
 ) -> Iterator[Environment]:
     """Deploy the environment in ``file``, and tear it down when the block ends or this process dies.
 
@@ -135,8 +137,9 @@ def start_environment(
     EnvironmentDirty if something could not be torn down.
     """
     _check_type("allow_commands", allow_commands, bool, "True or False")
+    _check_type("context", context, str | None, "the name of a kubeconfig context")
     worker, environment = (
-        Worker(hold_environment, _required_path("file", file), _stringify_values(variables), allow_commands),
+        Worker(hold_environment, _required_path("file", file), _stringify_values(variables), allow_commands, context=context),
         None,
     )
     try:

@@ -23,6 +23,7 @@ from typing import Final, Self, TypeVar
 from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.logs import logger, redact
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import CONTEXT_VARIABLE
 
 T = TypeVar("T")
 _CANCEL_POLL_S: Final = 0.05
@@ -41,15 +42,19 @@ class Worker:
     """A context manager for a separate Python process that calls ``job(caller, *arguments)``.
 
     ``caller`` is the connection through which the job sends its result back. Leaving the block waits until the process has
-    cleaned up and exited.
+    cleaned up and exited. ``context`` has the effect of ``--context``.
     """
 
-    def __init__(self, job: Callable[..., None], *arguments: object) -> None:
+    def __init__(self, job: Callable[..., None], *arguments: object, context: str | None = None) -> None:
         self._connection, worker_end = Pipe()
         with worker_end:
             command = (*_COMMAND, str(worker_end.fileno()), str(os.getpid()))
             self._process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, pass_fds=[worker_end.fileno()], start_new_session=True
+                command,
+                stdin=subprocess.DEVNULL,
+                pass_fds=[worker_end.fileno()],
+                start_new_session=True,
+                env={**os.environ, CONTEXT_VARIABLE: context} if context else None,
             )
         self._connection.send((logger.getEffectiveLevel(), job, arguments))
         self._answered = False

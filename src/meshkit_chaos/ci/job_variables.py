@@ -46,7 +46,7 @@ def unset_inputs() -> dict[str, None]:
     return {
         name: None
         for name, value in os.environ.items()
-        if name.startswith(("CHAOS_", "PGPASSWORD")) and not name.startswith(_FILE_PREFIX)
+        if name.startswith(("CHAOS_", "PGPASSWORD", "MESHKIT_CHAOS_CONTEXT")) and not name.startswith(_FILE_PREFIX)
         if not value.strip() or (value.startswith("$(") and value.endswith(")"))
     }
 

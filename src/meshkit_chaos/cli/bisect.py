@@ -14,6 +14,7 @@ from meshkit_chaos.bisect.single_commit_runner import CommitOptions
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
+    CONTEXT,
     ENVIRONMENT_FILE,
     FILE,
     FORMAT,
@@ -107,6 +108,7 @@ _EXIT_UNFINISHED: Final = 2
 )
 @OUT(default=Path("chaos-bisect"))
 @VARS
+@CONTEXT
 @ALLOW
 @FORMAT
 def bisect_command(

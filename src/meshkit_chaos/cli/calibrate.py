@@ -12,6 +12,7 @@ from meshkit_chaos.cli.options import (
     ALLOW,
     ALLOW_WRITES,
     BUILT,
+    CONTEXT,
     ENVIRONMENT,
     FILE,
     FORMAT,
@@ -33,6 +34,7 @@ from meshkit_chaos.slo import Duration
 @FILE
 @ENVIRONMENT
 @VARS
+@CONTEXT
 @click.option("--only", type=click.Choice(OUTAGES), help="Only freeze the members, or only kill them.  [default: both]")
 @click.option(
     "--hold", metavar="DURATION", help="How long the members stay down.  [default: 5s, or longer if an indicator needs it]"

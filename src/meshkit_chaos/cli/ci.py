@@ -28,7 +28,7 @@ from meshkit_chaos.ci.trusted_checkout import deepen_checkout, read_job_project
 from meshkit_chaos.cli.ci_options import FOLDERS, TRUSTED_BRANCH, job_command, job_input
 from meshkit_chaos.cli.ci_trusted import TRUSTED_COMMANDS
 from meshkit_chaos.cli.command_group import CommandGroup
-from meshkit_chaos.cli.options import ALLOW, parse_duration_option
+from meshkit_chaos.cli.options import ALLOW, CONTEXT, parse_duration_option
 from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, MAX_SEED
 from meshkit_chaos.project.lookup import project_or_defaults
 
@@ -78,6 +78,7 @@ def ci_command(context: click.Context) -> None:
     help="What started the job. Only `nightly` counts as the scheduled run.  [default: detected]",
 )
 @_NATIVE
+@CONTEXT
 @ALLOW
 @job_command
 def run_command(
@@ -113,6 +114,7 @@ def run_command(
 @_HOLDS_SECRETS
 @_ENVIRONMENT
 @_CLUSTER
+@CONTEXT
 @ALLOW
 @job_command
 def recover_command(
@@ -154,6 +156,7 @@ def check_command(steps: Steps, native: bool) -> None:
     help="The commit to compare with. The default fits a checkout of the pull request merged into its base.",
 )
 @job_input("--env", "environment", metavar="FILE", help="Use this environment instead of the one named in the scenario file.")
+@CONTEXT
 @ALLOW
 @job_command
 def compare_command(steps: Steps, base: str, environment: str | None, allow: bool) -> None:
@@ -167,6 +170,7 @@ def compare_command(steps: Steps, base: str, environment: str | None, allow: boo
 @click.option("--for", "budget", metavar="DURATION", default="1h", show_default=True, help="The time limit of all searches.")
 @TRUSTED_BRANCH
 @_HOLDS_SECRETS
+@CONTEXT
 @ALLOW
 @job_command
 def bisect_command(

@@ -13,6 +13,7 @@ from meshkit_chaos.bisect.single_commit_runner import CommitOptions
 from meshkit_chaos.bisect.two_commit_comparison_runner import CompareOptions, run_comparison
 from meshkit_chaos.cli.options import (
     ALLOW,
+    CONTEXT,
     ENVIRONMENT_FILE,
     FILE,
     FORMAT,
@@ -78,6 +79,7 @@ _EXIT_CODES: Final = {"pass": 0, "fail": 1, "inconclusive": 2}
 )
 @OUT(default=Path("chaos-compare"))
 @VARS
+@CONTEXT
 @ALLOW
 @FORMAT
 def compare_command(

@@ -8,7 +8,7 @@ import click
 
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.env_rbac import rbac_command
-from meshkit_chaos.cli.options import ALLOW, BUILT, FORMAT, VARS, format_json, parse_key_values
+from meshkit_chaos.cli.options import ALLOW, BUILT, CONTEXT, FORMAT, VARS, format_json, parse_key_values
 from meshkit_chaos.environments.persistent_registry import list_environment_ids
 from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.errors import UsageError
@@ -37,6 +37,7 @@ env_command.add_command(rbac_command)
 @click.argument("file", type=click.Path(path_type=Path))
 @click.option("--name", help="The id of the environment.  [default: the name in the file]")
 @VARS
+@CONTEXT
 @BUILT
 @ALLOW
 @FORMAT
@@ -90,6 +91,7 @@ def _print_attached_members(state: EnvironmentState, output_format: str) -> int:
 
 @env_command.command("down", epilog="Example: meshkit-chaos env down etcd-lab")
 @click.argument("environment_id", metavar="ID")
+@CONTEXT
 def down_command(environment_id: str) -> int:
     """Stop every process of environment ID, remove its data and unregister it.
 
@@ -105,6 +107,7 @@ def down_command(environment_id: str) -> int:
 
 @env_command.command("status", epilog="Example: meshkit-chaos env status --format json")
 @click.argument("environment_id", metavar="[ID]", required=False)
+@CONTEXT
 @FORMAT
 def status_command(environment_id: str | None, form: str) -> int:
     """Show each environment, or only ID: its members and their addresses, whether a run left changes behind (dirty), and

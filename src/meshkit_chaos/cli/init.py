@@ -68,7 +68,11 @@ _STARTER_FILES: Final = ("chaos-scenarios.yaml", "chaos-scenarios.test.yaml")
     help="With --from, use this service or container as a member instead of guessing the members. Can be repeated.",
 )
 @click.option("-n", "--namespace", metavar="NAME", help="The namespace of the workload.  [default: that of the context]")
-@click.option("--context", metavar="NAME", help="The kubeconfig context of the workload.  [default: the current context]")
+@click.option(
+    "--context",
+    metavar="NAME",
+    help="The kubeconfig context of the workload, which the environment file pins.  [default: the current context]",
+)
 @click.option(
     "--helper-image", metavar="IMAGE", help=f"The image that injects faults into pods.  [default: {PUBLIC_HELPER_IMAGE}]"
 )

@@ -64,6 +64,29 @@ ALLOW = click.option(
     show_envvar=True,
     help="Allow the commands in scenario and environment files to run. Without this option, they are listed and not run.",
 )
+_CONTEXT_VARIABLE = "MESHKIT_CHAOS_CONTEXT"
+
+
+def _export_context(context: click.Context, parameter: click.Parameter, name: str | None) -> None:
+    """Set the option's variable until the command ends, so that nested commands and the watchdog use the same cluster."""
+    if name is None:
+        return
+    if not name.strip():
+        raise click.BadParameter("expected the name of a kubeconfig context", context, parameter)
+    from meshkit_chaos.ci.job_variables import changed_variables  # noqa: PLC0415  # start-up time
+
+    context.find_root().with_resource(changed_variables({_CONTEXT_VARIABLE: name}))
+
+
+CONTEXT = click.option(
+    "--context",
+    metavar="NAME",
+    envvar=_CONTEXT_VARIABLE,
+    show_envvar=True,
+    expose_value=False,
+    callback=_export_context,
+    help="Use this kubeconfig context, instead of the `context` of a Kubernetes environment.",
+)
 ALLOW_WRITES = click.option(
     "--allow-writes",
     is_flag=True,

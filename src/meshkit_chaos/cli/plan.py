@@ -9,7 +9,7 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.options import ENVIRONMENT, FILE, FORMAT, SEED, TAGS, format_json
+from meshkit_chaos.cli.options import CONTEXT, ENVIRONMENT, FILE, FORMAT, SEED, TAGS, format_json
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.dry_run_input_loader import load_for_plan
 from meshkit_chaos.json_codec import to_plain_data
@@ -29,6 +29,7 @@ EXIT_CANNOT_RUN: Final = 2
 @click.argument("selection", nargs=-1)
 @FILE
 @ENVIRONMENT
+@CONTEXT
 @TAGS
 @SEED
 @FORMAT

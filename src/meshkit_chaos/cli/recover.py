@@ -8,7 +8,7 @@ from typing import Final
 import click
 
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_duration_option, parse_key_values
+from meshkit_chaos.cli.options import ALLOW, CONTEXT, FORMAT, VARS, format_json, parse_duration_option, parse_key_values
 from meshkit_chaos.errors import (
     EnvironmentDirty,
 )
@@ -30,6 +30,7 @@ _NOTHING_TO_RECOVER: Final = (
     help="Reload the environment's settings from this environment file before the rollback.",
 )
 @VARS
+@CONTEXT
 @click.option(
     "--accept",
     "accepts",

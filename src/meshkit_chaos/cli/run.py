@@ -14,6 +14,7 @@ from meshkit_chaos.cli.options import (
     ALLOW_UPGRADE,
     ALLOW_WRITES,
     BUILT,
+    CONTEXT,
     ENVIRONMENT,
     FILE,
     FORMAT,
@@ -41,6 +42,7 @@ from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, RunOpt
 @SEED
 @NIGHT
 @VARS
+@CONTEXT
 @click.option(
     "--repeat",
     type=click.IntRange(1, MAX_REPEAT),

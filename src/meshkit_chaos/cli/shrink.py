@@ -14,6 +14,7 @@ from meshkit_chaos.cli.options import (
     ALLOW_CORDON,
     ALLOW_UPGRADE,
     ALLOW_WRITES,
+    CONTEXT,
     FORMAT,
     VARS,
     format_json,
@@ -52,6 +53,7 @@ FOUND, NOT_SURE, DIRTY = 0, 2, 3
 )
 @click.option("--env", "environment", metavar="FILE|ID", help="The environment to run in.  [default: the environment of RUN]")
 @VARS
+@CONTEXT
 @click.option("--runs", "most", type=click.IntRange(min=1), help="The maximum number of runs in the search.")
 @click.option("--budget", "--for", "budget", metavar="DURATION", help="Start no new run after this much time.")
 @click.option(

@@ -16,6 +16,7 @@ from meshkit_chaos.cli.options import (
     ALLOW_CORDON,
     ALLOW_UPGRADE,
     ALLOW_WRITES,
+    CONTEXT,
     ENVIRONMENT,
     FILE,
     FORMAT,
@@ -54,6 +55,7 @@ _MAX_RUNS: Final = 1000
 )
 @SEED
 @VARS
+@CONTEXT
 @click.option(
     "--out", type=click.Path(path_type=Path), help="An empty or new directory for results.  [default: chaos-results/TIME]"
 )

@@ -272,6 +272,13 @@ class MustBeClaimed(Protocol):
 
 
 @runtime_checkable
+class InCluster(Protocol):
+    """An environment whose file can lead to different clusters, depending on the user's settings and options."""
+
+    cluster_address: str
+
+
+@runtime_checkable
 class ReportsIncidents(Protocol):
     """An environment that notices incidents, such as restarts of other services and changes from outside the run."""
 

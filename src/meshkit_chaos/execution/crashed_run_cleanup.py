@@ -51,6 +51,7 @@ from meshkit_chaos.run.rollback_after_crash import (
     is_pending_run,
     is_settled,
     read_events,
+    require_cluster_of_run,
     undo_run,
 )
 from meshkit_chaos.run.version_restoration import NEEDS_ACCEPTANCE, NOT_RESTORED
@@ -298,6 +299,10 @@ def _reregister_environment(
     if name is None and identify_system(description, options.variables):
         started = read_events(run).started  # the rollback looks for the state under the id that the run had
         name = started.environment_id if started is not None and not started.deployed else None
+        if started is not None:
+            require_cluster_of_run(
+                started, load_driver(description).locate_cluster(with_variables(description, options.variables))
+            )
     attach_environment(
         description,
         options.variables,
@@ -340,6 +345,7 @@ def _register_from_journal(run: Path, options: RecoverCommandOptions) -> None:
             f"environment {started.environment_id} is not registered here, and its file is not at {description.path}",
             hint="pass the current environment file with --env FILE",
         )
+    require_cluster_of_run(started, load_driver(description).locate_cluster(with_variables(description, options.variables)))
     logger.info(f"environment {started.environment_id} is not registered here; registering it from the run's journal")
     attach_environment(
         description,

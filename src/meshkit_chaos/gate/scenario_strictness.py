@@ -444,7 +444,10 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "levers": _if_entries_changed,
         "named_levers": _if_entries_changed,
         "observe": _any_change,
-        "settings": lambda old, new: _if_entries_changed(old, {**new, "fixed_stop_timeout": True}),  # as `stop_within`
+        # `fixed_stop_timeout` is ignored as `stop_within` is, and a `context` that was empty only gets pinned.
+        "settings": lambda old, new: _if_entries_changed(
+            {key: value for key, value in old.items() if value or key != "context"}, {**new, "fixed_stop_timeout": True}
+        ),
         "lever_lag": _any_change,
         "clients": lambda old, new: _compare_items_by("name")([one for one in old if not one.once], new),  # setup is under test
         "dependencies": _compare_items_by("name"),

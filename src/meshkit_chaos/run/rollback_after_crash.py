@@ -20,6 +20,7 @@ from meshkit_chaos.environments.environment_from_saved_state import open_environ
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
 from meshkit_chaos.environments.member_log_collection import LOGS
 from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.protocol import InCluster
 from meshkit_chaos.environments.secret_redaction_and_scan import build_event_redactor, find_leaks
 from meshkit_chaos.environments.state_directory import (
     Quarantine,
@@ -100,6 +101,16 @@ def check_run_ownership(run_folder: Path, started: ev.RunStarted) -> None:
         raise CannotRun(
             f"the run in {run_folder} was started before this machine rebooted, so none of its processes is still running",
             hint="if you started the environment with `env up`, remove it with `meshkit-chaos env down`",
+        )
+
+
+def require_cluster_of_run(started: ev.RunStarted, address: str) -> None:
+    """Raise CannotRun if an undo would go to the cluster at ``address``, although the run acted on another."""
+    if started.cluster and started.cluster != address:
+        raise CannotRun(
+            f"the run acted on the cluster at {started.cluster}, but its environment leads to {address} here",
+            hint="pass --context for the run's cluster; if that has another address here, run `recover FILE` with the "
+            "environment file instead",
         )
 
 
@@ -332,6 +343,7 @@ class _Recovery:
         driver.kill_members(marker, data=data)
         environment = open_environment(self._folder)
         if environment is None:
+            require_cluster_of_run(self._record.started, driver.locate_cluster(description))
             left = await driver.sweep(description, marker=marker, data=data)
         else:
             self._redact_secrets(environment)
@@ -358,7 +370,11 @@ class _Recovery:
                 f"there is no environment in {self._folder}", hint="`meshkit-chaos env status` lists the running environments"
             )
         self._redact_secrets(environment)
+        assert self._record.started is not None
         try:
+            require_cluster_of_run(
+                self._record.started, environment.cluster_address if isinstance(environment, InCluster) else ""
+            )
             still_active = await environment.quiesce()  # an action that is still running would counteract the rollback
             restorer = MemberRestorer(
                 environment,
@@ -379,7 +395,6 @@ class _Recovery:
             self._record_leaks(environment)
         finally:
             await environment.close()
-        assert self._record.started is not None
         if not left:
             if self._journal is None or not self._record.crashed:  # a journal that stays dirty must not cause another rollback
                 with contextlib.suppress(OSError):

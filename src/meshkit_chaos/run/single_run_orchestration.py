@@ -12,9 +12,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from msgspec import UNSET
+
 from meshkit_chaos import __version__
 from meshkit_chaos.clock import Clock, boot_id
-from meshkit_chaos.environments.protocol import Environment
+from meshkit_chaos.environments.protocol import Environment, InCluster
 from meshkit_chaos.environments.secret_redaction_and_scan import build_event_redactor, find_leaks
 from meshkit_chaos.environments.secret_resolution_and_redaction import NULL_REDACTOR, Redactor
 from meshkit_chaos.errors import CannotRun
@@ -138,6 +140,7 @@ def _build_started_event(request: RunRequest, clock: Clock) -> ev.RunStarted:
         environment_id=request.environment_id,
         environment_folder=request.environment_folder,
         control=request.plan.control,
+        cluster=request.environment.cluster_address if isinstance(request.environment, InCluster) else UNSET,
     )
 
 

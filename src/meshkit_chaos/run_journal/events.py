@@ -29,7 +29,7 @@ class RunStarted(Event, frozen=True, kw_only=True, tag="run.started"):
 
     ``deployed``: the run deploys its own environment and tears it down; otherwise the environment was already running.
     ``environment_folder`` is relative to the run's directory if ``deployed`` is true, and absolute otherwise. ``control``: this
-    is a control run, without faults.
+    is a control run, without faults. ``cluster``: the address of the Kubernetes API server on which the run acts.
     """
 
     schema: int
@@ -49,6 +49,7 @@ class RunStarted(Event, frozen=True, kw_only=True, tag="run.started"):
     environment_id: str
     environment_folder: str
     control: bool = False
+    cluster: str | UnsetType = UNSET
 
 
 class WriterChanged(Event, frozen=True, kw_only=True, tag="writer.changed"):

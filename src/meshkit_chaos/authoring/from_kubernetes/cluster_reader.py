@@ -29,7 +29,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import (
     load_context,
 )
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import invalid_namespace_reason
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import CONTEXT_VARIABLE, invalid_namespace_reason
 from meshkit_chaos.yaml_loading.field_types import IDENTIFIER
 
 _CONFIG_MAPS: Final = ApiResource("v1", "ConfigMap", "configmaps")
@@ -40,7 +40,7 @@ _KINDS: Final = {"sts": "statefulset", "deploy": "deployment"} | {
 
 @dataclass(slots=True, kw_only=True)
 class Snapshot:
-    """The objects that were read. ``context`` is empty unless the user chose one, and ``config_maps`` has data by name."""
+    """The objects that were read. ``context`` is empty inside a pod, and ``config_maps`` has data by name."""
 
     namespace: str
     context: str = ""
@@ -72,15 +72,13 @@ def read_cluster(references: Sequence[str], *, namespace: str, context: str) -> 
     if namespace and (reason := invalid_namespace_reason(namespace)):
         raise UsageError(reason, hint="`kubectl get namespaces` lists the namespaces")
     try:
-        loaded = load_context(context, os.environ)
+        loaded = load_context(context or os.environ.get(CONTEXT_VARIABLE, ""), os.environ)
     except CannotRun as error:
         if "`context`" in error.hint:  # there is no environment file yet
             error.hint = "set KUBECONFIG to your kubeconfig, and choose one of its contexts with --context"
         raise
-    snapshot = Snapshot(namespace=namespace or default_namespace(loaded), context=context)
-    snapshot.notes.append(f"read namespace {snapshot.namespace} at {loaded.cluster.server}")
-    if not context and not loaded.in_cluster:
-        snapshot.notes.append(f"runs use whichever context is current; to pin this one, add `context: {loaded.name}`")
+    snapshot = Snapshot(namespace=namespace or default_namespace(loaded), context=loaded.name)
+    snapshot.notes.append(f"read namespace {snapshot.namespace} with {loaded}")
     asyncio.run(_read_objects(loaded, wanted, snapshot))
     return snapshot
 

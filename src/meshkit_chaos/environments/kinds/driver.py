@@ -147,6 +147,10 @@ class Driver:
         """Return what ``identify_system`` returned at registration. Override this if that depends on more than the file."""
         return self.identify_system(state.description)
 
+    def locate_cluster(self, description: EnvironmentDescription) -> str:
+        """Return the ``cluster_address`` that an environment from this file would have, if it is ``InCluster``."""
+        return ""
+
     def identify_members(self, state: EnvironmentState) -> frozenset[Hashable]:
         """Return values that two registered environments have in common if they share a member, whatever their names."""
         return frozenset()

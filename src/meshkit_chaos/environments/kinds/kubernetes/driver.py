@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator, Hashable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final
 
@@ -14,7 +14,7 @@ from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import load_context
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import choose_context
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.logs import collect_pod_logs
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests, read_manifests
@@ -38,6 +38,7 @@ from meshkit_chaos.plan import Plan
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
+    CONTEXT_VARIABLE,
     KubernetesSettings,
     invalid_namespace_reason,
     kubernetes_settings_of,
@@ -68,8 +69,10 @@ class KubernetesDriver(Driver):
         return state
 
     def identify_system(self, description: EnvironmentDescription) -> str:
-        mesh = resolve_settings(description)
-        return f"namespace {mesh.namespace} of {load_context(mesh.context, os.environ).cluster.server}"
+        return f"namespace {resolve_settings(description).namespace} of {self.locate_cluster(description)}"
+
+    def locate_cluster(self, description: EnvironmentDescription) -> str:
+        return choose_context(resolve_settings(description).context, os.environ).cluster.server
 
     def identify_registered_system(self, state: EnvironmentState) -> str:
         pinned = state.members[0].values
@@ -127,11 +130,17 @@ class KubernetesDriver(Driver):
             return []  # an unreachable cluster is reported as an unmet requirement
 
     def review_deployment(self, plans: Sequence[Plan]) -> DeploymentReview:
-        return DeploymentReview(notes=list(describe_lasting_faults(kubernetes_settings_of(plans[0].environment), plans)))
+        notes = list(describe_lasting_faults(kubernetes_settings_of(plans[0].environment), plans))
+        with suppress(CannotRun):  # reported as an unmet requirement
+            notes.insert(0, f"runs use {choose_context(resolve_settings(plans[0].environment).context, os.environ)}")
+        return DeploymentReview(notes=notes)
 
     def describe_ci_requirements(self, description: EnvironmentDescription) -> Iterator[str]:
-        """Yield a sentence that describes what a CI job needs to reach the Kubernetes cluster."""
+        """Yield sentences that describe what a CI job needs to reach the Kubernetes cluster."""
         yield "the job needs a kubeconfig in KUBECONFIG and network access to the API server; --matrix can configure both"
+        context = kubernetes_settings_of(description).context
+        needed = f"the context {context}" if context else "exactly one context"
+        yield f"that kubeconfig must have {needed}, unless the job sets {CONTEXT_VARIABLE}"
 
     def build_permission_manifests(
         self, description: EnvironmentDescription, scenarios: Sequence[Scenario], *, account: str
@@ -154,7 +163,7 @@ class KubernetesDriver(Driver):
 @asynccontextmanager
 async def _open_cluster(mesh: KubernetesSettings) -> AsyncIterator[KubeApi]:
     """Yield an API client for the cluster that the settings name, and close it afterwards."""
-    context = load_context(mesh.context, os.environ)
+    context = choose_context(mesh.context, os.environ)
     api = KubeApi(lambda: context, SystemClock())
     try:
         yield api

@@ -40,7 +40,11 @@ from meshkit_chaos.environments.kinds.kubernetes.member_pods import (
     redirect_requests,
 )
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
-from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import load_pinned_context, resolve_settings
+from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import (
+    load_pinned_context,
+    require_chosen_cluster,
+    resolve_settings,
+)
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_problems
 from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import find_partly_probed_services, find_pod_warnings
 from meshkit_chaos.environments.kinds.kubernetes.pod_health_check_runner import PodChecker
@@ -83,6 +87,7 @@ from meshkit_chaos.faults import (
     lever_name,
 )
 from meshkit_chaos.faults.member_action_types import SelectVersion
+from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import Capabilities, Placement, Plan, candidates_of, capabilities_of
 from meshkit_chaos.plan.member_placement import matches_placement
 from meshkit_chaos.plan.step_compiler import fault_steps
@@ -114,6 +119,7 @@ class KubernetesEnvironment:
 
     def __init__(self, state: EnvironmentState, folder: Path, *, plan: Plan | None = None) -> None:
         self.state, self.marker = state, state.marker
+        self.cluster_address, self._has_named_cluster = state.members[0].values["cluster.server"], False
         self._description = description = state.description
         self._folder, self._plan = folder, plan
         self._specs = {spec.name: spec for spec in state.members}
@@ -158,7 +164,9 @@ class KubernetesEnvironment:
         Raises CannotRun otherwise. The workload is checked last, because a crashed run may have left it scaled down.
         """
         api, mesh, pods = self.scope.api, self.scope.mesh, self.scope.pods
+        require_chosen_cluster(self.state)
         try:
+            self._name_cluster()
             needs = self._needs_of(plan)
             await self.scope.lease.require_free()
             reasons = await find_cluster_problems(api, mesh, needs)
@@ -172,6 +180,12 @@ class KubernetesEnvironment:
             raise CannotRun(error.message, hint=error.hint) from None
         if reasons:
             raise CannotRun("; ".join(reasons))
+
+    def _name_cluster(self) -> None:
+        """Show which cluster is about to be changed. Raises EnvironmentProblem."""
+        if not self._has_named_cluster:
+            logger.info(f"using namespace {self.scope.mesh.namespace} with {self.scope.api.connection.context}")
+            self._has_named_cluster = True
 
     def _needs_of(self, plan: Plan) -> list[ClusterNeed]:
         mesh = self.scope.mesh.with_reach_resolved(inside=self.scope.api.connection.context.in_cluster)
@@ -235,6 +249,7 @@ class KubernetesEnvironment:
         """
         leftovers = await kill_orphaned_commands(self._folder)
         try:
+            self._name_cluster()
             await self._acquire_or_renew_lease()
             self.cleaned_up_after = self.scope.lease.taken_from
             if self.cleaned_up_after:
@@ -250,6 +265,7 @@ class KubernetesEnvironment:
             raise EnvironmentProblem(
                 f"environment {self.state.id} is already running in {mesh.namespace}, so it cannot be deployed"
             )
+        self._name_cluster()
         manifests = await load_validated_manifests(api, mesh, ())
         if self._plan is not None and has_upgrade(self._plan.scenario):
             self.member_versions.use_old_version(manifest.body for _, manifest in manifests)

@@ -6,23 +6,32 @@ cluster. The state holds no credentials.
 
 from __future__ import annotations
 
+import itertools
 import os
 from pathlib import Path
 
 from msgspec import structs
 
 from meshkit_chaos.clock import boot_id
+from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments.kinds.attached.member_spec_resolution import resolve_attached
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
-from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, kubeconfig_paths, load_context
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import (
+    KubeContext,
+    choose_context,
+    kubeconfig_paths,
+    load_context,
+)
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import namespace_for_marker
 from meshkit_chaos.environments.secret_resolution_and_redaction import with_absolute_paths
 from meshkit_chaos.environments.shared_template_variables import environment_values, with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
+    CONTEXT_VARIABLE,
     KubernetesSettings,
     PauseHelper,
     invalid_namespace_reason,
@@ -66,7 +75,7 @@ def build_state(request: EnvironmentRequest) -> EnvironmentState:
     """
     description = with_absolute_paths(with_variables(request.description, request.variables))
     mesh = resolve_settings(description, request.marker)
-    context = load_context(mesh.context, os.environ)
+    context = choose_context(mesh.context, os.environ)
     location = {
         "member.namespace": mesh.namespace,
         "cluster.kubeconfig": os.pathsep.join(map(str, kubeconfig_paths(os.environ))),
@@ -99,10 +108,12 @@ def load_pinned_context(state: EnvironmentState) -> KubeContext:
     """Load the kubeconfig context that an environment was created with. Raises EnvironmentProblem.
 
     The original kubeconfig is tried first and then the current one, because a CI job's kubeconfig is deleted with the job.
+    ``--context`` can name the same cluster differently, but cannot lead to another one.
     """
     pinned = state.members[0].values
-    name, server = pinned["cluster.context"], pinned["cluster.server"]
-    for variables in ({**os.environ, "KUBECONFIG": pinned["cluster.kubeconfig"]}, os.environ):
+    server, names = pinned["cluster.server"], [pinned["cluster.context"]]
+    names += filter(None, [os.environ.get(CONTEXT_VARIABLE)])
+    for name, variables in itertools.product(names, ({**os.environ, "KUBECONFIG": pinned["cluster.kubeconfig"]}, os.environ)):
         try:
             context = load_context(name, variables)
         except CannotRun as error:
@@ -113,5 +124,28 @@ def load_pinned_context(state: EnvironmentState) -> KubeContext:
         reason = f"the context {context.name!r} now points to {context.cluster.server}"
     raise EnvironmentProblem(
         f"environment {state.id} is in the cluster at {server}, but {reason}",
-        hint="set KUBECONFIG to a file in which the environment's context points to the original cluster",
+        hint="set KUBECONFIG to a file that has a context for the original cluster, and pass its name with --context",
     )
+
+
+def require_chosen_cluster(state: EnvironmentState) -> None:
+    """Raise CannotRun if ``--context`` asks for another cluster than the one in which an environment is registered."""
+    server = state.members[0].values["cluster.server"]
+    if os.environ.get(CONTEXT_VARIABLE) and (chosen := choose_context("", os.environ)).cluster.server != server:
+        raise CannotRun(
+            f"environment {state.id} is in the cluster at {server}, but you chose {chosen}",
+            hint=f"pass the environment's file instead of its id, or remove --context and {CONTEXT_VARIABLE}",
+        )
+
+
+def pin_commands(context: KubeContext, folder: Path) -> dict[str, str]:
+    """Return the variables that make kubectl and Helm use a context in the user's commands. Raises EnvironmentProblem."""
+    if context.in_cluster:
+        return {}
+    file, content = folder.absolute() / "current-context.json", encode({"current-context": context.name})
+    try:
+        if not file.is_file() or file.read_bytes() != content:  # an undo must need no disk space
+            write_durably(file, content)
+    except OSError as error:
+        raise EnvironmentProblem(f"{file} cannot be written: {error.strerror}") from error
+    return {"KUBECONFIG": os.pathsep.join(map(str, (file, *context.files)))}  # the first file's current context wins

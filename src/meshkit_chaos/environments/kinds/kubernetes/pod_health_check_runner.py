@@ -15,6 +15,7 @@ from meshkit_chaos.environments.http_tcp_command_checks import (
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.local_ports import LocalPorts
+from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import pin_commands
 from meshkit_chaos.environments.kinds.kubernetes.pod_connections import (
     API_SERVER,
     ConnectOnlyConnector,
@@ -47,7 +48,8 @@ class PodChecker:
         self._local_ports = LocalPorts(self.reach)
         # The proxy reports a broken connection like a refused one, but a workload must know whether its write was sent.
         self._workload_client = self.reach.build_tcp_client(state.description.tls, Path(self._document).parent)
-        self._marker = state.marker
+        self._marker, self._connection = state.marker, scope.api.connection
+        self._has_own_kubeconfig = "KUBECONFIG" in state.description.env
 
     def workload_access(self) -> ClientAccess:
         """Return the way from a workload's clients to the members."""
@@ -115,6 +117,7 @@ class PodChecker:
         """Run a local command with a member's template values and environment variables."""
         runner = CommandRunner.beside(self._document, secrets=self._secrets, may_run=self.may_run)
         env = {name: self._secrets.reveal(text) for name, text in self._specs[member].env.items()}
+        env |= {} if self._has_own_kubeconfig else pin_commands(self._connection.context, self._folder)
         return await runner.run(argv, what=what, values=self._template_values(member), env=env, within=within, ledger=ledger)
 
     def _template_values(self, member: str) -> dict[str, str]:

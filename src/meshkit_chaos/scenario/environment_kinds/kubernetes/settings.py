@@ -15,6 +15,8 @@ WorkloadKind = Literal["statefulset", "deployment"]
 ConnectionMethod = Literal["auto", "proxy", "port-forward", "direct"]
 StopMethod = Literal["deletion", "eviction", "scaling"]
 MAX_NAME_LENGTH: Final = 63
+CONTEXT_VARIABLE: Final = "MESHKIT_CHAOS_CONTEXT"
+"""The variable that overrides ``context``. The option ``--context`` sets it, so that it also reaches nested commands."""
 PUBLIC_HELPER_IMAGE: Final = "nicolaka/netshoot:v0.14"
 """A well-known image that has all the programs which the helpers need."""
 IMAGE_PULL_TIMEOUT: Final = Duration(120 * 10**9)
@@ -53,7 +55,7 @@ class MemberGroup(Struct, frozen=True, kw_only=True):
 class KubernetesSettings(Struct, frozen=True, kw_only=True):
     """The workload whose pods are the members, and how to reach and stop them.
 
-    An empty ``context`` means the kubeconfig's current context, and an empty ``container`` means the pod's default container.
+    An empty ``context`` means the kubeconfig's only context, and an empty ``container`` means the pod's default container.
     ``namespace`` is empty if the system is deployed for the run. ``groups`` is not recorded if ``workload`` and ``container``
     describe all members. Without a ``helper_image``, faults are injected with Chaos Mesh.
     """

@@ -122,8 +122,8 @@ class KubernetesText(EnvironmentText):
         examples=[PUBLIC_HELPER_IMAGE],
     )
     context: Line | None = optional_key(
-        "The kubeconfig context. The default is the current context or, inside a pod, the pod's service account. May contain "
-        "variables.",
+        "The kubeconfig context. `--context` overrides it. The default is the kubeconfig's only context or, inside a pod, the "
+        "pod's service account. May contain variables.",
         KubernetesSettings.context,
         examples=["staging"],
     )

@@ -16,6 +16,7 @@ import yaml
 from msgspec import Struct, field, structs
 
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import CONTEXT_VARIABLE
 
 SERVICE_ACCOUNT_DIR: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 _CHECK_HINT: Final = "check the file with `kubectl config view`"
@@ -76,6 +77,10 @@ class KubeContext(Struct, frozen=True, kw_only=True):
     name: str
     cluster: ClusterEntry
     user: UserEntry
+    files: tuple[Path, ...] = ()
+
+    def __str__(self) -> str:
+        return f"{f'the context {self.name}' if self.name else 'the service account of this pod'} at {self.cluster.server}"
 
     @property
     def in_cluster(self) -> bool:
@@ -103,10 +108,27 @@ def kubeconfig_paths(variables: Mapping[str, str]) -> tuple[Path, ...]:
     return tuple(listed) or (Path(variables.get("HOME", "/")) / ".kube" / "config",)
 
 
+def choose_context(pinned: str, variables: Mapping[str, str]) -> KubeContext:
+    """Load the context to act on: that of ``--context``, else the environment file's, else the only one.
+
+    The current context is never used, because it changes with whatever the user last did with kubectl.
+    """
+    if name := variables.get(CONTEXT_VARIABLE) or pinned:
+        return load_context(name, variables)
+    files = _read_kubeconfigs(kubeconfig_paths(variables))
+    names = sorted({str(entry.get("name")) for _, file in files for entry in file.contexts})
+    if len(names) > 1:
+        raise CannotRun(
+            f"the environment file has no `context`, and the kubeconfig has several: {', '.join(names)}",
+            hint=f"add `context: NAME` to the environment file, pass --context NAME, or set {CONTEXT_VARIABLE}",
+        )
+    return load_context(names[0] if names else "", variables)
+
+
 def load_context(name: str, variables: Mapping[str, str], *, account: Path = SERVICE_ACCOUNT_DIR) -> KubeContext:
     """Load the named kubeconfig context, or the current one. With several files, the first definition wins."""
     paths = kubeconfig_paths(variables)
-    files = [(path, _read_kubeconfig(path)) for path in paths if os.path.exists(path)]  # noqa: PTH110  # Path.exists raises if HOME is unreadable
+    files = _read_kubeconfigs(paths)
     if not files and not name and "KUBERNETES_SERVICE_HOST" in variables:
         return _in_cluster_context(variables, account)
     if not files:
@@ -126,7 +148,7 @@ def load_context(name: str, variables: Mapping[str, str], *, account: Path = SER
     if user.auth_provider is not None:
         hint = "use an exec plugin instead: kubelogin for OIDC and Azure, gke-gcloud-auth-plugin for Google"
         raise CannotRun(f"the user {context.user!r} of the kubeconfig has an auth-provider, which is deprecated", hint=hint)
-    return KubeContext(name=name, cluster=cluster, user=user)
+    return KubeContext(name=name, cluster=cluster, user=user, files=tuple(path for path, _ in files))
 
 
 def _in_cluster_context(variables: Mapping[str, str], account: Path) -> KubeContext:
@@ -135,6 +157,10 @@ def _in_cluster_context(variables: Mapping[str, str], account: Path) -> KubeCont
     server = f"https://[{host}]:{port}" if ":" in host else f"https://{host}:{port}"
     cluster = ClusterEntry(server=server, certificate_authority=str(account / "ca.crt"))
     return KubeContext(name="", cluster=cluster, user=UserEntry(token_file=str(account / "token")))
+
+
+def _read_kubeconfigs(paths: Sequence[Path]) -> list[tuple[Path, _KubeconfigFile]]:
+    return [(path, _read_kubeconfig(path)) for path in paths if os.path.exists(path)]  # noqa: PTH110  # Path.exists raises if HOME is unreadable
 
 
 def _read_kubeconfig(path: Path) -> _KubeconfigFile:
@@ -168,8 +194,9 @@ def _find_entry(files: Sequence[tuple[Path, _KubeconfigFile]], section: str, nam
             except msgspec.ValidationError as error:
                 raise CannotRun(f"the {section} {name!r} in {path} cannot be used: {error}", hint=_CHECK_HINT) from None
     known = ", ".join(sorted({str(entry.get("name")) for _, entry in entries})) or "none"
+    override = f"; choose one with --context or {CONTEXT_VARIABLE}" if section == "context" and entries else ""
     raise CannotRun(
-        f"there is no {section} {name!r} in {', '.join(str(path) for path, _ in files)}", hint=f"available: {known}"
+        f"there is no {section} {name!r} in {', '.join(str(path) for path, _ in files)}", hint=f"available: {known}" + override
     )
 
 
