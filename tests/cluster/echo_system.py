@@ -87,6 +87,7 @@ class EchoSystem:
         environment["members"] = {workloads[0]["kind"].lower(): "echo", "count": workloads[0]["spec"]["replicas"]}
         environment |= {"helper_image": HELPER, "ports": {"http": 8000, "udp": 9000}, "lever_timeout": "20s"}
         environment["ready"] = {"http": {"url": URL}, "within": "1m"}
+        environment["accept_risks"] = ["data-loss", "pod-replacement", "unmeasured-memory", "unseen-outage"]
         trial = {"id": "trial", "title": "Trial", "steps": steps, "rollback": {"within": "90s"}, "timeout": "30m"}
         trial["steady_state"] = {"for": "1500ms", "within": "1m", "indicators": ["up"]}
         trial["objectives"] = [{"recover": "up", "within": "10s", "disturbance": "optional"}]

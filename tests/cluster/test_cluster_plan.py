@@ -35,7 +35,7 @@ def test_plan_warns_about_the_pods_and_names_what_pod_security_rules_out(namespa
     up = {"probe": {"http": {"url": "http://echo/"}}}
     members = [{"statefulset": "echo", "count": 1}, {"statefulset": "stuck", "count": 1}]
     namespace.apply(workload(name="stuck", replicas=1, nodeSelector={"no": "node"}))
-    system.describe(*steps, members=members, file={"indicators": {"up": up}})
+    system.describe(*steps, members=members, stop_by="eviction", file={"indicators": {"up": up}})
     assert system.run("plan") == 2
     for words in (
         "can fail after 5s, which is within the hold of pause",
@@ -239,14 +239,28 @@ def test_plan_names_a_full_quota_and_a_native_sidecar(namespace):
 
 
 @nightly
-@pytest.mark.parametrize("read_only", [None, True, False])
-def test_plan_warns_if_a_restart_erases_all_data(namespace, read_only):
-    """A pause erases nothing."""
+@pytest.mark.parametrize(
+    ("kind", "read_only"), [("StatefulSet", None), ("StatefulSet", True), ("StatefulSet", False), ("Deployment", None)]
+)
+def test_a_restart_that_erases_all_data_is_rejected(namespace, kind, read_only):
+    """A pause erases nothing, and a Deployment is stateless."""
     mounts = [] if read_only is None else [{"name": "data", "mountPath": "/data", "readOnly": read_only}]
-    system = EchoSystem(namespace, workload(container(command=["sleep", "999"], volumeMounts=mounts), replicas=1))
+    system = EchoSystem(namespace, workload(container(command=["sleep", "999"], volumeMounts=mounts), kind=kind, replicas=1))
     for fault in ("kill", "rolling-restart", "pause"):
-        assert system.describe(step(fault)).run("plan") == 0, system.output
-        assert ("no writable volume" in system.output) == (read_only is not False and fault != "pause")
+        erases = kind == "StatefulSet" and read_only is not False and fault != "pause"
+        code = system.describe(step(fault), accept_risks=None).run("plan")
+        assert (code, "no writable volume" in system.output) == (2 * erases, erases), system.output
+
+
+@nightly
+def test_no_helper_starts_in_a_pod_whose_free_memory_is_unknown(namespace):
+    """Pod Security rejects the measuring pod. The hint works."""
+    system = EchoSystem(namespace, workload(replicas=1), level="baseline").describe(step("pause"), accept_risks=None)
+    for command in ("plan", "run"):
+        assert (system.run(command), "accept_risks: [unmeasured-memory]" in system.output) == (2, True), system.output
+    assert "ephemeralContainers" not in namespace.kubectl("get", "pod", "echo-0", "--output=json")
+    assert system.describe(step("pause"), accept_risks=["unmeasured-memory"]).run("run") == 0, system.output
+    system.assert_nothing_left()
 
 
 @nightly

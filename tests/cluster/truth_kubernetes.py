@@ -107,6 +107,7 @@ class KubernetesDirector(Director):
     def describe(self) -> dict[str, Any]:
         return {
             "kind": "kubernetes",
+            "accept_risks": ["data-loss", "unmeasured-memory"],
             "namespace": self._namespace.name,
             "members": {"statefulset": "node", "count": len(_PODS)},
             "ports": {"http": _PORT},

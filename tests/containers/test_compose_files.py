@@ -144,9 +144,10 @@ def test_the_hosts_network_is_never_shaped(corner: Sandbox, engine: PrivateEngin
     run = corner.run("everything")
     assert run.ended(within=180) == 2
     assert "its network (network_mode: host)" in run.said()
+    single = MESH.replace("replicas: 3", "replicas: 1") + "accept_risks: [outside-access]\n"
 
     async def work() -> None:
-        async with deployed(corner.folder, MESH.replace("replicas: 3", "replicas: 1"), compose) as mesh:
+        async with deployed(corner.folder, single, compose) as mesh:
             await mesh.pull(Kill("node-1"))
             await mesh.pull(Start("node-1"))
             with pytest.raises(EnvironmentProblem, match="network_mode: host"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 from pathlib import Path
 
 import pytest
@@ -74,7 +75,11 @@ def test_conflicts_with_other_containers_are_detected(
 ) -> None:
     """A host name already used in an external network is rejected, and a shared writable directory gives a warning."""
     mounts = (f"-v{tmp_path}/data:/data", f"-v{tmp_path}/compose.yaml:/settings", f"-v{tmp_path}:/source")
-    write_project(tmp_path, SINGLE_MEMBER_MESH.replace("yaml]", "yaml], shared: [data]"), WITH_SHARED_RESOURCES)
+    write_project(
+        tmp_path,
+        SINGLE_MEMBER_MESH.replace("yaml]", "yaml], shared: [data]") + "accept_risks: [outside-access]\n",
+        WITH_SHARED_RESOURCES,
+    )
     request = request_for(tmp_path / "mesh.yaml", tmp_path / "environment")
     with contextlib.ExitStack() as stack:
         stack.callback(engine.clear)
@@ -94,7 +99,7 @@ async def _prepare_and_close(request) -> None:
 
 @pytest.mark.nightly
 def test_requests_to_a_port_that_only_the_teams_stack_publishes_are_rejected(engine: PrivateEngine, corner: Sandbox) -> None:
-    """The port may come from an override file. A container of another project only causes a warning."""
+    """The port may come from an override file. A container of another project is a risk that can be accepted."""
     text = "name: %s\nservices: {a: %s}"
     with running_project(corner.folder, mesh_of("[a]"), text % ("staging", shell_service("true", "ports: ['80:8080']"))):
         address = engine.docker(
@@ -105,9 +110,9 @@ def test_requests_to_a_port_that_only_the_teams_stack_publishes_are_rejected(eng
             ("staging", "http: {url: 'http://127.0.0.1/hostname'}", 2),
             ("staging", "http: {url: 'http://[::1]:80?a=b'}", 2),
             ("staging", "command: [redis-cli, -p, '80', ping]", 2),
-            ("staging", "command: [curl, localhost]", 0),
+            ("staging", "command: [curl, localhost]", 2),
             ("staging", f"tcp: {{address: '{address}:8080'}}", 2),
-            ("other", "http: {url: 'http://localhost'}", 0),
+            ("other", "http: {url: 'http://localhost'}", 2),
         ):
             (corner.folder / "compose.yaml").write_text(text % (project, shell_service("true")))
             step, more = "{fault: kill, target: {count: 1}, hold: 2s}", f"  served: {{probe: {{{check}}}}}"
@@ -131,8 +136,8 @@ def test_a_service_name_leads_to_every_running_replica(corner: Sandbox, fault: s
 
 
 @pytest.mark.nightly
-def test_a_file_that_mounts_the_docker_socket_is_rejected_beside_its_stack(engine: PrivateEngine, corner: Sandbox) -> None:
-    """The hint works, and leaves the warnings."""
+def test_a_file_that_mounts_the_docker_socket_is_rejected(engine: PrivateEngine, corner: Sandbox) -> None:
+    """The hint works, and leaves a warning."""
     socket = engine.folder / "docker.sock"
     agent = shell_service("true", f"volumes: ['{socket}:/docker:ro']")
     text = f"name: staging\nservices: {{a: {shell_service('true')}, agent: {agent}}}"
@@ -145,4 +150,39 @@ def test_a_file_that_mounts_the_docker_socket_is_rejected_beside_its_stack(engin
         (corner.folder / "mesh.yaml").write_text(mesh_of("[a]").replace("yaml]", f"yaml], shared: [{socket}]"))
         (corner.folder / "out").rename(corner.folder / "rejected")
         run = corner.run("trial")
-        assert (run.ended(within=180), "staging-agent-1 mounts the Docker socket" in run.said()) == (0, True), run.said()
+        assert (run.ended(within=180), "warning: agent may write to" in run.said()) == (0, True), run.said()
+
+
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(
+    ("keys", "volumes", "shared"),
+    [
+        ("volumes: ['./large:/data']", "{}", "./large"),
+        ("devices: [/dev/null]", "{}", "/dev/null"),
+        ("volumes: ['nfs:/data']", "{nfs: {driver_opts: {type: nfs, device: ':/export'}}}", "nfs"),
+    ],
+)
+def test_a_writable_mount_that_cannot_be_copied_must_be_listed(corner: Sandbox, keys: str, volumes: str, shared: str) -> None:
+    """The large file is sparse."""
+    (corner.folder / "large").mkdir()
+    with (corner.folder / "large/table").open("wb") as file:
+        file.truncate(2**30 + 1)
+    write_project(corner.folder, mesh_of("[a]"), f"services: {{a: {shell_service('true', keys)}}}\nvolumes: {volumes}")
+    write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", "{recover: answers, within: 5s}")
+    for command in ("plan", "run"):
+        code, out, err = corner.command(command)
+        assert (code, "add `shared: [" in " ".join((out + err).split())) == (2, True), out + err
+    (corner.folder / "mesh.yaml").write_text(mesh_of("[a]").replace("yaml]", f"yaml], shared: [{shared}]"))
+    assert corner.command("plan")[0] == 0
+
+
+@pytest.mark.usefixtures("engine")
+@pytest.mark.parametrize(("accepted", "code"), [("", 2), ("replaced-image", 2), ("outside-access", 0)])
+def test_a_risk_is_rejected_unless_it_is_accepted_by_name(corner: Sandbox, accepted: str, code: int) -> None:
+    """An accepted risk is still shown."""
+    compose = f"services: {{a: {shell_service('true', 'ipc: host')}}}"
+    write_project(corner.folder, f"{mesh_of('[a]')}accept_risks: [{accepted}]\n", compose)
+    write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 2s}", "{recover: answers, within: 5s}")
+    result, out, _ = corner.command("plan", "--format=json")
+    plan = json.loads(out)
+    assert (result, len(plan["cannot_run"]), len(plan["warnings"])) == ((2, 1, 0) if code else (0, 0, 1))

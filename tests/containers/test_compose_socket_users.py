@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, Container
+from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.engine_socket_users import (
-    describe_socket_users,
+    find_label_readers,
     find_socket_users,
     reject_socket_users,
 )
@@ -38,22 +38,16 @@ def container_with(labels, *sources):
 def test_mounts_of_the_socket_are_found_on_both_sides(source, found):
     """A service without replicas does not count."""
     assert bool(find_socket_users(model_with(source), ADDRESS)) == found
-    assert bool(list(describe_socket_users((), [container_with({}, source)], ADDRESS))) == found
+    assert bool(list(find_label_readers(model_with(""), [container_with({}, source)], ADDRESS))) == found
     assert not find_socket_users(model_with(source, scale=0), ADDRESS)
 
 
-@pytest.mark.parametrize(
-    ("labels", "rejected"),
-    [
-        ({PROJECT_LABEL: "shop"}, True),
-        ({PROJECT_LABEL: "staging", "backup": "yes"}, True),
-        ({"backup": "yes"}, True),
-        ({PROJECT_LABEL: "blog", "backup": "no"}, False),
-        ({PROJECT_LABEL: "chaos-" + "0" * 26, "backup": "yes"}, False),
-    ],
-)
-def test_only_a_similar_stack_blocks_the_run(labels, rejected):
-    """The team may have started its stack under another project name."""
-    model = model_with("/srv/engine/api")
-    problems = reject_socket_users(find_socket_users(model, ADDRESS), model, [container_with(labels)], shared=())
-    assert bool(list(problems)) == rejected
+@pytest.mark.parametrize(("shared", "rejected"), [((), True), (("/srv/other",), True), (("/srv/engine/api",), False)])
+def test_a_mount_of_the_socket_must_be_listed(shared, rejected):
+    """The copy could act on any container, whichever are running now."""
+    assert bool(list(reject_socket_users(find_socket_users(model_with("/srv/engine/api"), ADDRESS), shared=shared))) == rejected
+
+
+def test_copies_without_labels_are_not_taken_for_the_teams_containers():
+    """A CI runner that mounts the socket must not block every project."""
+    assert not list(find_label_readers({"services": {"db": {}}}, [container_with({}, "/var/run/docker.sock")], ADDRESS))

@@ -453,6 +453,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "dependencies": _compare_items_by("name"),
         "membership": _any_change,
         "drain": _any_change,
+        "accepted_risks": lambda old, new: "with unseen-outage" * ("unseen-outage" in {*(new or ())} - {*(old or ())}),
         # A named old version changes with every release, but the rule that finds the last release must stay.
         "upgrade": lambda old, new: (
             _any_change(old.old.release, new.old.release) if old and new and old.old.release else _ignore_change(old, new)

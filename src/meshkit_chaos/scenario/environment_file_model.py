@@ -277,6 +277,19 @@ class MembershipDescription(Struct, frozen=True, kw_only=True):
     within: Duration = Duration(30 * 10**9)
 
 
+RiskName = Literal[
+    "changed-mounts",
+    "data-loss",
+    "outside-access",
+    "pod-replacement",
+    "replaced-image",
+    "shared-labels",
+    "unmeasured-memory",
+    "unseen-outage",
+]
+"""The reasons to reject a run that an environment file can accept."""
+
+
 class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     """The frozen contents of an environment file.
 
@@ -325,6 +338,7 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     drain: DrainSettings | None = None
     settings: dict[str, Any] = {}
     upgrade: UpgradeSettings | UnsetType = UNSET
+    accepted_risks: tuple[str, ...] | UnsetType = UNSET
 
     def settings_as(self, settings_type: type[Settings]) -> Settings:
         """Return the ``settings`` that are specific to this kind of environment, converted from plain data to a struct."""

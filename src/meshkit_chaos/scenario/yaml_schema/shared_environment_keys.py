@@ -8,7 +8,7 @@ from typing import Annotated, Any, Generic, TypeVar
 
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, JoinedTemplate
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, JoinedTemplate, RiskName
 from meshkit_chaos.scenario.yaml_schema.custom_actions import NamedLeverText
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import ArgumentList, CheckText
 from meshkit_chaos.scenario.yaml_schema.metric_sources import MetricsText, TlsText
@@ -188,6 +188,10 @@ class EnvironmentText(StrictModel):
         "machines share.",
         EnvironmentDescription.lease,
         examples=["staging"],
+    )
+    accept_risks: list[RiskName] | None = optional_key(
+        "The risks that only cause a warning, instead of rejecting the run. Each rejection names its risk.",
+        examples=[["unmeasured-memory"]],
     )
 
 

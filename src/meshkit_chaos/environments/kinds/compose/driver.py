@@ -41,7 +41,7 @@ from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
 from meshkit_chaos.environments.kinds.compose.logs import collect_container_logs
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
-from meshkit_chaos.environments.kinds.compose.restart_risks import describe_existing_data, find_restart_risks
+from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.compose.version_preparation import prepare_versions, warn_about_mounts
 from meshkit_chaos.environments.kinds.driver import (
@@ -52,6 +52,7 @@ from meshkit_chaos.environments.kinds.driver import (
     StandingEnvironment,
 )
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
+from meshkit_chaos.environments.risks import weigh_concerns
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
@@ -271,7 +272,8 @@ async def _review(plans: Sequence[Plan]) -> DeploymentReview:
                 found = await _require_containers(engine, state)
                 open_containers(engine, state).require_all_replicas_listed(found)
                 risks = await find_restart_risks(engine, found, [spec.name for spec in state.members if not spec.once], plans)
-                return DeploymentReview(warnings=[describe_existing_data(state, found), *risks])
+                problems, warnings = weigh_concerns(risks, description)
+                return DeploymentReview(problems=[one.with_hint for one in problems], warnings=warnings)
             survey = await survey_project(engine, state, ComposeProject(state, dry_run=True), plans)
         except EnvironmentProblem as error:
             return DeploymentReview(problems=[error.with_hint])

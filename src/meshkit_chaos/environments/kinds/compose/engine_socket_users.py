@@ -11,9 +11,10 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, replica_count
-from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, Container
-from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import is_part_of_a_run, suggest_testing_in_place
+from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import is_part_of_a_run
 from meshkit_chaos.environments.kinds.compose.shared_data import contains, outside_source
+from meshkit_chaos.environments.risks import Risk
 from meshkit_chaos.errors import EnvironmentProblem
 
 _DEFAULT_SOCKET: Final = "/var/run/docker.sock"
@@ -36,30 +37,24 @@ def find_socket_users(model: ComposeModel, address: str) -> dict[str, str]:
     }
 
 
-def reject_socket_users(
-    users: dict[str, str], original: ComposeModel, running: Sequence[Container], *, shared: Collection[str]
-) -> Iterator[EnvironmentProblem]:
-    """Yield a problem if a service could act on the team's own stack, or on containers with the same labels."""
-    labels = {label for service in original["services"].values() for label in (service.get("labels") or {}).items()}
-    alike = (one for one in running if one.labels.get(PROJECT_LABEL) == original["name"] or labels & one.labels.items())
-    if (other := next((one for one in alike if not is_part_of_a_run(one)), None)) is None:
-        return
+def reject_socket_users(users: dict[str, str], *, shared: Collection[str]) -> Iterator[EnvironmentProblem]:
+    """Yield a problem for each service that could act on other containers, unless ``compose.shared`` lists its mount."""
     for name, source in users.items():
         if not any(contains(one, source) for one in shared):
             yield EnvironmentProblem(
-                f"{name} mounts the Docker socket, so its copy could stop your container {other.name} or send requests to it",
-                hint=f"stop that stack first, or add `shared: [{source}]` under `compose` if {name} leaves other projects alone"
-                f"{suggest_testing_in_place(other.labels)}",
+                f"{name} mounts the Docker socket, so its copy could stop or change any container",
+                hint=f"add `shared: [{source}]` under `compose` if {name} leaves other projects alone",
             )
 
 
-def describe_socket_users(users: Collection[str], running: Sequence[Container], address: str) -> Iterator[str]:
-    """Yield warnings about the services that can act on other containers, and the containers that can act on the run's."""
-    for name in users:
-        yield f"{name} mounts the Docker socket, so its copy can stop or change any container, and the run does not undo that"
+def find_label_readers(model: ComposeModel, running: Sequence[Container], address: str) -> Iterator[Risk]:
+    """Yield a risk for each container that may select the run's copies by their labels."""
+    if not any(service.get("labels") for service in model["services"].values()):
+        return
     for one in (one for one in running if not is_part_of_a_run(one)):
         if any(_exposes_socket(mount["Source"], address) for mount in one.facts["Mounts"] or ()):
-            yield (
+            yield Risk(
+                "shared-labels",
                 f"your container {one.name} mounts the Docker socket: if it selects containers by label, as Traefik does, it "
-                "may send your traffic to the run's copies or restart them"
+                "may send your traffic to the run's copies or restart them",
             )

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import sys
 from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
@@ -65,7 +64,7 @@ from meshkit_chaos.environments.kinds.compose.project_command_runner import Comp
 from meshkit_chaos.environments.kinds.compose.project_survey import Survey
 from meshkit_chaos.environments.kinds.compose.replacement_containers import ReplacementContainers
 from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
-from meshkit_chaos.environments.kinds.compose.restart_risks import describe_existing_data, find_restart_risks
+from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
 from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.kinds.compose.version_preparation import require_replaceable, warn_about_mounts
@@ -74,6 +73,7 @@ from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.membership_api_client import MembershipClient
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.environments.protocol import WorkloadClient
+from meshkit_chaos.environments.risks import require_accepted
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of, save_state
@@ -236,12 +236,11 @@ class ComposeEnvironment:
             self._were_healthy = [name for name, one in found.items() if one.health == "healthy"]
             self._restarts_before = {name: one.restarts for name, one in found.items() if one.is_stable}
             if self._settings.project:
-                self._warnings = await find_restart_risks(self.containers.engine, found, self._specs, [plan])
+                concerns = await find_restart_risks(self.containers.engine, found, self._specs, [plan])
                 if has_upgrade(plan.scenario):
                     mounts = (one for name in self.capabilities().members for one in found[name].facts["Mounts"] or ())
-                    self._warnings += warn_about_mounts(one["Source"] for one in mounts if one["Type"] == "bind")
-                warnings = (describe_existing_data(self.state, found), *self._warnings)
-                sys.stderr.writelines(f"warning: {line}\n" for line in warnings)
+                    concerns += warn_about_mounts(one["Source"] for one in mounts if one["Type"] == "bind")
+                self._warnings = require_accepted(concerns, self.state.description)
             await prepare_helper_image(self.containers.engine, self._settings.helper_image, plan, persistent=True)
         except EnvironmentProblem as error:
             hint = f"run `meshkit-chaos env down {self.state.id}`, and then `env up` again"

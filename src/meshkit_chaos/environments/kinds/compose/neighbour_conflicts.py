@@ -67,7 +67,7 @@ def find_port_conflicts(
     for port, reason in sorted(needed.items()):
         if (owner := owners.get(port)) is not None or (local and _is_listening(port)):
             user, alternative = (
-                (f"the container {owner.name}", suggest_testing_in_place(owner.labels)) if owner else ("a program", "")
+                (f"the container {owner.name}", _suggest_testing_in_place(owner.labels)) if owner else ("a program", "")
             )
             yield EnvironmentProblem(
                 f"{reason}, so a run needs port {port} of the host, but {user} "
@@ -134,7 +134,7 @@ def _is_listening(port: int) -> bool:
     return False
 
 
-def suggest_testing_in_place(labels: Mapping[str, str]) -> str:
+def _suggest_testing_in_place(labels: Mapping[str, str]) -> str:
     return (
         f"; to test that stack itself, use `compose: {{project: {labels[PROJECT_LABEL]}}}`" if PROJECT_LABEL in labels else ""
     )
@@ -159,7 +159,7 @@ def find_network_conflicts(model: ComposeModel, existing: Sequence[Mapping[str, 
                     f"the network {key} has the fixed {taken[0]}, which the Docker network {other['Name']} already uses",
                     hint="remove that network with `docker compose down` (a stopped stack keeps its networks), or set another "
                     f"value for runs through `compose.variables` or a further compose file"
-                    f"{suggest_testing_in_place(other['Labels'] or {})}",
+                    f"{_suggest_testing_in_place(other['Labels'] or {})}",
                 )
 
 
@@ -185,7 +185,7 @@ def find_saved_addresses(
                     f"{path} holds the address {address} in the Docker network {network['Name']}, so the run's copy would "
                     "contact that stack instead of the run's containers",
                     hint="run from a fresh checkout, or add a compose file that mounts the original files or an empty volume "
-                    f"there{suggest_testing_in_place(network['Labels'])}",
+                    f"there{_suggest_testing_in_place(network['Labels'])}",
                 )
                 return
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -13,9 +13,10 @@ from meshkit_chaos.environments.kinds.compose.built_images import base_images
 from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, external_names, parse_duration
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.container_processes import describe_shared_processes
+from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.engine_socket_users import (
-    describe_socket_users,
+    find_label_readers,
     find_socket_users,
     reject_socket_users,
 )
@@ -43,7 +44,14 @@ from meshkit_chaos.environments.kinds.compose.project_isolation import (
     isolate_project,
     map_members_to_services,
 )
-from meshkit_chaos.environments.kinds.compose.shared_data import SharedPlace, contains, find_shared_places, outside_source
+from meshkit_chaos.environments.kinds.compose.shared_data import (
+    SharedPlace,
+    contains,
+    find_other_storage,
+    find_shared_places,
+    outside_source,
+)
+from meshkit_chaos.environments.risks import Concern, Risk, weigh_concerns
 from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.plan import Plan
@@ -55,7 +63,7 @@ from meshkit_chaos.slo import Duration
 class Survey:
     """What a run must do to leave the user's stack alone, and why it cannot.
 
-    ``warnings`` name what a run may change outside its project. ``notes`` name what it copies.
+    ``warnings`` name what a run is allowed to change outside its project. ``notes`` name what it copies.
     """
 
     places: Sequence[SharedPlace] = ()
@@ -96,7 +104,8 @@ async def survey_project(
     stack_ports = ports_of_stack(running, original["name"])
     socket_users = find_socket_users(model, engine.name)
     problems = [
-        *reject_socket_users(socket_users, original, running, shared=shared),
+        *reject_socket_users(socket_users, shared=shared),
+        *_reject_uncopied((one for one in places if one.source not in socket_users.values()), shared, running),
         *reject_requests_to_stack(outside, original["name"]),
         *(
             EnvironmentProblem(f"the external volume {name} does not exist", hint=f"run `docker volume create {name}`")
@@ -110,38 +119,61 @@ async def survey_project(
         *find_command_conflicts(original, commands, renumbered=(published | stack_ports) - needed.keys()),
         *_find_shared_namespaces({name: one for name, one in services.items() if not specs[name].once}, plans),
     ]
-    warnings = [
-        *(place.describe(running) for place in places if place.why_not_copied),
-        *describe_socket_users(socket_users, running, engine.name),
+    outside_access = [
+        # Listing a read-only mount such as `/` under `compose.shared` would also share every writable mount below it.
+        *(
+            one.describe(running)
+            for one in places
+            if one.read_only and not _is_listed(one, shared) and one.source not in socket_users.values()
+        ),
         *describe_outside_references(isolated),
         *describe_unaddressed_commands(commands, stack_ports),
         *(f"requests to {address} reach the container {one.name}, outside the project" for address, one in outside.items()),
         *(f"{reason}, which is outside the project" for port, reason in used.items() if port not in needed),
+    ]
+    concerns: list[Concern] = [
+        *(place.describe(running) for place in places if place.why_not_copied and _is_listed(place, shared)),
+        *find_label_readers(original, running, engine.name),
+        *(Risk("outside-access", text) for text in outside_access),
         *(
-            f"a run replaces the image {image}, because another Dockerfile needs that name"
+            Risk("replaced-image", f"a run replaces the image {image}, because another Dockerfile needs that name")
             for image in sorted(base_images(model, original["name"]))
         ),
     ]
     if needed:
         ports = ", ".join(map(str, sorted(needed)))
-        warnings.append(
+        concerns.append(
             f"{needed[min(needed)]}, so a run occupies the host's ports {ports}; do not start your own stack meanwhile"
         )
+    rejected, warnings = weigh_concerns(concerns, state.description)
     return Survey(
         places=places,
         shared=shared,
         kept_ports=tuple(needed),
-        problems=problems,
+        problems=[*problems, *rejected],
         warnings=warnings,
         notes=[place.describe(running) for place in places if not place.why_not_copied],
     )
+
+
+def _is_listed(place: SharedPlace, shared: Sequence[str]) -> bool:
+    return any(contains(one, place.source) for one in shared)
+
+
+def _reject_uncopied(
+    places: Iterable[SharedPlace], shared: Sequence[str], running: Sequence[Container]
+) -> Iterator[EnvironmentProblem]:
+    for place in places:
+        if place.why_not_copied and not place.read_only and not _is_listed(place, shared):
+            hint = f"mount it read-only, replace it in another Compose file, or add `shared: [{place.source}]` under `compose`"
+            yield EnvironmentProblem(place.describe(running), hint=hint)
 
 
 def _resolve_shared(state: EnvironmentState, model: ComposeModel) -> tuple[str, ...]:
     """Return the paths and volume names that ``compose.shared`` means. Raises EnvironmentProblem if one is not mounted."""
     mounts = [mount for service in model["services"].values() for mount in service.get("volumes") or ()]
     sources = {mount["source"]: source for mount in mounts if (source := outside_source(model, mount))}
-    sources |= {source: source for source in sources.values()}
+    sources |= {source: source for source in (*sources.values(), *(place.source for place in find_other_storage(model)))}
     resolved = []
     for entry in compose_settings_of(state.description).shared:
         resolved.append(sources.get(entry) or os.path.realpath(Path(state.description.path).parent / os.path.expanduser(entry)))  # noqa: PTH111  # never raises

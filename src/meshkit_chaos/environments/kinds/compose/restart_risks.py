@@ -9,10 +9,9 @@ from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.fault_requirements import uses_action
 from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
-from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_of
 from meshkit_chaos.environments.kinds.compose.shared_data import backing_directory
 from meshkit_chaos.environments.kinds.compose.stale_bind_mounts import check_bind_mounts
-from meshkit_chaos.environments.state_directory import EnvironmentState
+from meshkit_chaos.environments.risks import Concern
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import InjectNode, Plan
 from meshkit_chaos.plan.step_compiler import fault_steps
@@ -21,14 +20,14 @@ from meshkit_chaos.plan.upgrade_steps import has_upgrade
 
 async def find_restart_risks(
     engine: DockerEngine, containers: Mapping[str, Container], members: Collection[str], plans: Collection[Plan]
-) -> list[str]:
+) -> list[Concern]:
     """Return warnings about the host ports, addresses and data that members may lose when a plan restarts them.
 
     Raises EnvironmentProblem if a restart would break a member.
     """
     volumes = (await engine.get("/volumes"))["Volumes"] or ()
     in_memory = {one["Name"] for one in volumes if (one["Options"] or {}).get("type") in {"tmpfs", "ramfs"}}
-    warnings = list(_describe_risks(containers, members, plans, in_memory))
+    warnings = list[Concern](_describe_risks(containers, members, plans, in_memory))
     warnings += _describe_lasting_limits({name: containers[name] for name in members}, plans)
     if _may_restart(plans) and (await locate_engine(engine)).direct:
         bound = {one["Name"]: backing_directory(one["Options"] or {}) for one in volumes}
@@ -36,34 +35,16 @@ async def find_restart_risks(
     return warnings
 
 
-def describe_existing_data(state: EnvironmentState, found: Mapping[str, Container]) -> str:
-    """Return the warning that faults act on the real data of a running project."""
-    places = {
-        mount.get("Name") or mount["Source"] for one in found.values() for mount in one.facts["Mounts"] or () if mount["RW"]
-    }.difference(*(one.anonymous_volumes for one in found.values()))
-    return (
-        f"scenarios use the containers of the project {project_name_of(state)} as they are, so each inherits the data of the "
-        f"earlier ones{', also in ' if any(places) else ''}{', '.join(sorted(filter(None, places)))}. "
-        "Whatever probes and role checks write stays there too, and a restarted member loses what it kept only in memory"
-    )
-
-
 def _describe_lasting_limits(members: Mapping[str, Container], plans: Collection[Plan]) -> Iterator[str]:
-    def unset(action: str, *settings: str) -> str:
-        steps = (step for plan in plans for step in fault_steps(plan.scenario.steps) if action in CATALOGUE[step.fault].pulls)
-        named = ((step.target.dependency,) if step.target.dependency else step.target.names for step in steps)
-        targets = {name for names in named for name in names or members} & members.keys()
-        return ", ".join(name for name in sorted(targets) if not any(map(members[name].facts["HostConfig"].get, settings)))
-
-    if names := unset("limit-cpu", "NanoCpus", "CpuQuota"):
+    steps = (step for plan in plans for step in fault_steps(plan.scenario.steps) if "limit-cpu" in CATALOGUE[step.fault].pulls)
+    named = ((step.target.dependency,) if step.target.dependency else step.target.names for step in steps)
+    settings = {name: members[name].facts["HostConfig"] for names in named for name in names or members if name in members}
+    if unlimited := ", ".join(
+        name for name, own in sorted(settings.items()) if not (own.get("NanoCpus") or own.get("CpuQuota"))
+    ):
         yield (
-            f"Docker cannot unset a CPU limit, so {names} may keep an unlimited quota (-1) until recreated; it overrides a "
+            f"Docker cannot unset a CPU limit, so {unlimited} may keep an unlimited quota (-1) until recreated; it overrides a "
             "later `docker update --cpus` at the next restart. To prevent that, give the service `cpus`"
-        )
-    if names := unset("limit-memory", "Memory"):
-        yield (
-            f"Docker cannot unset a memory limit, so {names} may keep a limit of 1 EiB until recreated. To prevent that, give "
-            "the service a `mem_limit`"
         )
 
 

@@ -31,6 +31,7 @@ class SharedPlace:
     source: str
     services: tuple[str, ...]
     why_not_copied: str = ""
+    read_only: bool = False
 
     def describe(self, running: Sequence[Container]) -> str:
         place = self.source if self.source.startswith("/") else f"the volume {self.source}"
@@ -109,8 +110,10 @@ def find_shared_places(model: ComposeModel, *, shared: Collection[str], volume_p
     for source, services in sorted(readers.items()):
         if found := _find_socket(volume_paths.get(source, source), skip=covered):
             reason = f"it is read-only, but the socket or pipe {Path(found).name} still takes requests"
-            places.append(SharedPlace(source=source, services=tuple(dict.fromkeys(services)), why_not_copied=reason))
-    return [*places, *_find_other_storage(model)]
+            places.append(
+                SharedPlace(source=source, services=tuple(dict.fromkeys(services)), why_not_copied=reason, read_only=True)
+            )
+    return [*places, *find_other_storage(model)]
 
 
 def _needs_mount_point(directory: str, written: Collection[str], shared: Collection[str]) -> bool:
@@ -152,7 +155,7 @@ def _find_socket(root: str, *, skip: Collection[str]) -> str:
     return ""
 
 
-def _find_other_storage(model: ComposeModel) -> Iterator[SharedPlace]:
+def find_other_storage(model: ComposeModel) -> Iterator[SharedPlace]:
     """Yield the devices, and the volumes whose storage Docker does not manage, such as NFS."""
     for name, service in model["services"].items():
         for device in service.get("devices") or ():

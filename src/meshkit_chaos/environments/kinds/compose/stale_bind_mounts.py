@@ -12,13 +12,14 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.risks import Concern, Risk
 from meshkit_chaos.errors import EnvironmentProblem
 
 _WORKING_DIR_LABEL: Final = "com.docker.compose.project.working_dir"
 
 
-def check_bind_mounts(containers: Mapping[str, Container], bound_volumes: Mapping[str, str]) -> Iterator[str]:
-    """Yield a warning for each changed source on this machine. Raises EnvironmentProblem if one is missing.
+def check_bind_mounts(containers: Mapping[str, Container], bound_volumes: Mapping[str, str]) -> Iterator[Concern]:
+    """Yield a risk for each changed source on this machine. Raises EnvironmentProblem if one is missing.
 
     ``bound_volumes`` has the host directory behind each volume, if there is one.
     """
@@ -36,7 +37,8 @@ def check_bind_mounts(containers: Mapping[str, Container], bound_volumes: Mappin
                         raise EnvironmentProblem(message, hint="restore the path, or run `docker compose up`")
                     yield message  # this process may run in a container that does not see the host's files
                 elif _has_changed(source, mount["Destination"], container):
-                    yield f"{source} has changed since {name} started, so a restart may change how {name} behaves"
+                    message = f"{source} has changed since {name} started, so a restart may change how {name} behaves"
+                    yield Risk("changed-mounts", message)
 
 
 def _has_changed(source: Path, destination: str, container: Container) -> bool:

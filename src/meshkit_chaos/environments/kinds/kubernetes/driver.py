@@ -16,6 +16,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import choose_context
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
+from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import find_memory_risks
 from meshkit_chaos.environments.kinds.kubernetes.logs import collect_pod_logs
 from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests, read_manifests
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
@@ -31,6 +32,7 @@ from meshkit_chaos.environments.kinds.kubernetes.preflight import (
 from meshkit_chaos.environments.kinds.kubernetes.rbac_manifest_generator import build_rbac_manifests, right_to_create
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace, recover_abandoned_namespaces
+from meshkit_chaos.environments.risks import Concern, weigh_concerns
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
@@ -186,7 +188,14 @@ async def _find_unmet_requirements(plan: Plan) -> list[str]:
             return reasons
         pods = WorkloadPods(api, mesh, folder=None)
         reasons = await find_running_workload_problems(api, mesh, pods, needs)
-        return reasons or await find_plan_problems(api, mesh, await pods.fetch_pods(), plan, needs, starting=False)
+        reasons = reasons or await find_plan_problems(api, mesh, await pods.fetch_pods(), plan, needs, starting=False)
+        rejected, _ = weigh_concerns(() if reasons else await _find_concerns(api, mesh, [plan]), plan.environment)
+        return [*reasons, *(one.with_hint for one in rejected)]
+
+
+async def _find_concerns(api: KubeApi, mesh: KubernetesSettings, plans: Sequence[Plan]) -> list[Concern]:
+    pods = await WorkloadPods(api, mesh, folder=None).fetch_pods()
+    return [*await find_pod_warnings(api, mesh, pods, plans), *await find_memory_risks(api, mesh, pods, plans)]
 
 
 async def _describe_other_run(api: KubeApi, mesh: KubernetesSettings) -> str:
@@ -213,7 +222,7 @@ async def _find_warnings(plans: Sequence[Plan]) -> list[str]:
             return warnings
         if other_run := await _describe_other_run(api, mesh):
             return [*warnings, other_run]
-        return warnings + await find_pod_warnings(api, mesh, await WorkloadPods(api, mesh, folder=None).fetch_pods(), plans)
+        return warnings + weigh_concerns(await _find_concerns(api, mesh, plans), description)[1]
 
 
 DRIVER: Final = KubernetesDriver()

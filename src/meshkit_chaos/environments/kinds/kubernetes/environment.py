@@ -65,6 +65,7 @@ from meshkit_chaos.environments.kinds.kubernetes.run_namespace import (
 )
 from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.protocol import WorkloadClient
+from meshkit_chaos.environments.risks import require_accepted
 from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of, save_state
@@ -197,8 +198,8 @@ class KubernetesEnvironment:
         pods = await self.scope.pods.fetch_pods()
         if reasons := await find_plan_problems(api, mesh, pods, plan, needs):
             raise EnvironmentProblem("; ".join(reasons))
-        warnings = await warn_about_metering(api, mesh, needs) + await find_pod_warnings(api, mesh, pods, [plan])
-        sys.stderr.writelines(f"warning: {line}\n" for line in warnings)
+        concerns = [*await warn_about_metering(api, mesh, needs), *await find_pod_warnings(api, mesh, pods, [plan])]
+        require_accepted(concerns, self._description)
         for where, message in (await find_partly_probed_services(api, mesh, [plan])).items():
             self.scope.incidents.note(where, message)
         self._were_ready = {member: pod.ready_containers for member, pod in pods.items()}

@@ -1,4 +1,4 @@
-"""The warnings and notes of ``plan``: what in the members' pods may distort a run, and which faults do not expire."""
+"""The risks, warnings and notes of a plan: what in the members' pods may distort a run, and which faults do not expire."""
 
 from __future__ import annotations
 
@@ -23,9 +23,10 @@ from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, f
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import LIMITED_RESOURCE, list_if_allowed, possible_targets
 from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import describe_delayed_kill
 from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import warn_about_readiness_lag
-from meshkit_chaos.environments.kinds.kubernetes.replacement_risks import describe_unsaved_data, find_replacement_risks
+from meshkit_chaos.environments.kinds.kubernetes.replacement_risks import find_replacement_risks, find_unsaved_data
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
 from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses, find_routing_preference
+from meshkit_chaos.environments.risks import Concern, Risk
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import Placement, Plan
 from meshkit_chaos.plan.member_placement import describe_existing_placements, matches_placement
@@ -53,9 +54,9 @@ def describe_lasting_faults(mesh: KubernetesSettings, plans: Sequence[Plan]) -> 
 
 async def find_pod_warnings(
     api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod], plans: Sequence[Plan]
-) -> list[str]:
-    """Return warnings about the members' current pods, their disruption budgets and their Services."""
-    warnings = []
+) -> list[Concern]:
+    """Return the risks and warnings for the members' current pods, their disruption budgets and their Services."""
+    warnings: list[Concern] = []
     for member in (member for group in mesh.groups for member in group.members):
         if (pod := pods.get(member)) is None:
             warnings.append(f"{member} has no pod, and counts against the blast radius")
@@ -69,7 +70,7 @@ async def find_pod_warnings(
             )
     warnings += await _warn_about_steps(api, mesh, pods, plans)
     actions = {one for plan in plans for step in fault_steps(plan.scenario.steps) for one in CATALOGUE[step.fault].pulls}
-    if actions & {"stop", "drain-node"}:
+    if "drain-node" in actions or ("stop" in actions and mesh.stop_by == "eviction"):
         warnings += await _warn_about_budgets(api, mesh, pods)
     rolling = ((plan, step) for plan in plans for step in fault_steps(plan.scenario.steps) if step.fault in _ROLLING_FAULTS)
     warnings += await _warn_about_rollouts(
@@ -82,18 +83,21 @@ async def find_pod_warnings(
             f"a network fault affects all members in a pod, such as {mesh.slot_of(shared[0])} and {shared[0]}, but not the "
             "traffic between them"
         )
-    warnings += (f"{where}: {text}" for where, text in (await find_partly_probed_services(api, mesh, plans)).items())
+    warnings += (
+        Risk("unseen-outage", f"{where}: {text}")
+        for where, text in (await find_partly_probed_services(api, mesh, plans)).items()
+    )
     return list(dict.fromkeys([*warnings, *await _warn_about_services(api, mesh, plans, shapes="shape" in actions)]))
 
 
 async def _warn_about_steps(
     api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod], plans: Sequence[Plan]
-) -> list[str]:
-    warnings: list[str] = []
+) -> list[Concern]:
+    warnings: list[Concern] = []
     replaceable: dict[str, MemberPod] = {}
     for plan in plans:
         members = {name: pod for name, pod in pods.items() if name in plan.capabilities.members}
-        warnings += warn_about_readiness_lag(plan.scenario, members)
+        warnings += (Risk("unseen-outage", text) for text in warn_about_readiness_lag(plan.scenario, members))
         warnings += _warn_about_throttled_helpers(plan, pods) if mesh.helper_image else ()
         for step in fault_steps(plan.scenario.steps):
             targets = members if CATALOGUE[step.fault].drains else possible_targets(step, plan, pods)
@@ -102,11 +106,12 @@ async def _warn_about_steps(
                 name: pod for name, pod in targets.items() if _may_back_off(step, pod, mesh) and is_replaceable(pod)
             }
             if {"kill", "stop", "drain-node", "limit-memory"} & {*CATALOGUE[step.fault].pulls} and mesh.deploy is None:
-                warnings += describe_unsaved_data(targets.values())
+                warnings += find_unsaved_data(mesh, targets)
             warnings += await _warn_about_placement(api, step, plan, members)
             warnings += await _warn_about_drain_size(api, step, plan, members)
             for pod in targets.values():
                 warnings += (f"{plan.scenario.id}: {line}" for line in _warn_about_step(step, pod, mesh))
+                warnings += _find_emptied_volumes(step, pod, mesh)
     return warnings + await find_replacement_risks(api, mesh, replaceable)
 
 
@@ -168,10 +173,6 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
             )
     if resource := LIMITED_RESOURCE.get(step.fault):
         yield from _warn_about_limit(step, pod, resource)
-    volumes = ", ".join(pod.temporary_volumes)
-    if resource or (volumes and _replaces_pods(step)):
-        when = " if the member restarts under the limit" if resource else ""
-        yield f"{step.fault} replaces the pod{when}{volumes and f', which empties its volumes {volumes}'}"
     if resource and pod.mounts_temporary_volume:
         yield f"the run cannot pass if {container} restarts under the limit, because a new pod's empty volumes may repair it"
     if step.fault in _ROLLING_FAULTS and not pod.spec.keys() & {"readinessProbe", "startupProbe"}:
@@ -179,8 +180,6 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
             f"{container} has no readiness probe, so a real rollout may stop the next pod before the new one serves; "
             f"{step.fault} also waits for your `ready` check, so its pass does not rule that out"
         )
-    if "drain-node" in actions:
-        yield f"the pods that {step.fault} moves to other nodes stay there afterwards"
     if mesh.helper_image and step.fault == "kill" and pod.pre_stop_sleep_s:
         yield describe_delayed_kill(pod)
     if step.fault == "port-blocked":
@@ -190,6 +189,18 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
     if _may_back_off(step, pod, mesh):
         outcome = ", or the revert may replace the pod and give no verdict" if is_replaceable(pod) else ""
         yield f"once {container} has restarted, the kubelet's back-off may prolong the fault{outcome}: give it a memory request"
+
+
+def _find_emptied_volumes(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) -> Iterator[Concern]:
+    """Name the volumes that a StatefulSet's pod can lose. That is a risk if the fault does not ask for a new pod."""
+    owner = dig(pod.raw, "metadata.ownerReferences", ())
+    if mesh.deploy is not None or not pod.temporary_volumes or not any(one.get("kind") == "StatefulSet" for one in owner):
+        return
+    emptied = f"which empties its volumes {', '.join(pod.temporary_volumes)}"
+    if _replaces_pods(step):
+        yield f"{step.fault} replaces the pod, {emptied}"
+    elif step.fault in LIMITED_RESOURCE:
+        yield Risk("data-loss", f"{step.fault} replaces the pod if the member restarts under the limit, {emptied}")
 
 
 def _may_back_off(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) -> bool:
@@ -207,9 +218,9 @@ def _warn_about_limit(step: FaultStep, pod: MemberPod, resource: str) -> Iterato
     if limit and any(Ratio.parse(str(share)).value >= float(parse_quantity(limit)) for share in shares if share):
         yield f"the container {pod.container} already has a CPU limit of {limit}, so {step.fault} needs a lower `share`"
     below = any(Ratio.parse(str(share)).value < float(parse_quantity(request)) for share in shares if share)
-    if below or resource == "memory":
+    if below:
         yield (
-            f"{step.fault} {'sets' if below else 'may set'} a limit below the request of the container {pod.container} "
+            f"{step.fault} sets a limit below the request of the container {pod.container} "
             f"({request}), and lowers the request too; if other pods take that capacity meanwhile, the request cannot be "
             "restored"
         )
@@ -242,12 +253,8 @@ async def _warn_about_budgets(api: KubeApi, mesh: KubernetesSettings, pods: Mapp
             continue
         if names.isdisjoint(map(name_of, await api.items(PODS.path(mesh.namespace), format_label_selector(selector)))):
             continue
-        allowed = dig(budget, "status.disruptionsAllowed", 0)
-        label = f"the disruption budget {name_of(budget)} allows {allowed or 'no'} eviction{'s' if allowed > 1 else ''}"
-        if mesh.stop_by != "eviction":
-            warnings.append(f"{label}; that limits drain-node and `stop_by: eviction`, but not kill or a plain stop")
-        elif not allowed:
-            warnings.append(f"{label}, so no member can be stopped")
+        if not dig(budget, "status.disruptionsAllowed", 0):
+            warnings.append(f"the disruption budget {name_of(budget)} allows no eviction, so no member can be evicted")
     return warnings
 
 
@@ -267,11 +274,12 @@ async def find_partly_probed_services(api: KubeApi, mesh: KubernetesSettings, pl
     return found
 
 
-async def _warn_about_services(api: KubeApi, mesh: KubernetesSettings, plans: Sequence[Plan], *, shapes: bool) -> list[str]:
+async def _warn_about_services(api: KubeApi, mesh: KubernetesSettings, plans: Sequence[Plan], *, shapes: bool) -> list[Concern]:
     services, description = await list_if_allowed(api, SERVICES.path(mesh.namespace)), plans[0].environment
-    warnings = []
+    warnings: list[Concern] = []
     if shapes and services is None:
-        warnings.append("this user may not list Services, so traffic through a Service could escape a network fault unnoticed")
+        message = "this user may not list Services, so traffic through a Service could escape a network fault unnoticed"
+        warnings.append(Risk("unseen-outage", message))
     if mesh.with_reach_resolved(inside=api.connection.context.in_cluster).reach == "direct":
         return warnings
     names = {name_of(service) for service in services or ()} - {name for group in mesh.groups for name in group.members}

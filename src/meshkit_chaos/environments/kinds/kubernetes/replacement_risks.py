@@ -1,4 +1,4 @@
-"""Warns about pods that would not come back as they were if a fault or its revert restarted or deleted them."""
+"""Finds pods that would not come back as they were if a fault or its revert restarted or deleted them."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NODES, WORKLOADS, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import list_if_allowed
+from meshkit_chaos.environments.risks import Concern, Risk
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 
 _KUBERNETES_LABEL: Final = re.compile(
@@ -18,13 +19,11 @@ _KUBERNETES_LABEL: Final = re.compile(
 _READ_ONLY_VOLUMES: Final = frozenset({"configMap", "secret", "projected", "downwardAPI", "image"})
 
 
-async def find_replacement_risks(api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod]) -> list[str]:
-    """Return a warning for each of these pods whose node takes no new pod, or that differs from its template."""
-    if not pods:
+async def find_replacement_risks(api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod]) -> list[Concern]:
+    """Return a risk for each of these pods whose node takes no new pod, or that differs from its template."""
+    if not pods or mesh.deploy is not None:
         return []
-    nodes, warnings = await list_if_allowed(api, NODES.path()), []
-    if nodes is None:
-        warnings.append("this user may not list nodes: if a member's node is cordoned, its replaced pod may stay Pending")
+    nodes, warnings = await list_if_allowed(api, NODES.path()), list[str]()
     for pod in pods.values():
         for reason in (one for node in nodes or () if name_of(node) == pod.node for one in _find_obstacles(node, pod)):
             warnings.append(
@@ -37,15 +36,16 @@ async def find_replacement_risks(api: KubeApi, mesh: KubernetesSettings, pods: M
         status = dig(workload, "status", {})
         if group.kind == "statefulset" and status.get("updatedReplicas", 0) < status.get("replicas", 0):
             warnings.append(f"{group.label} has an unfinished update, so a pod that the run replaces may get the new template")
-    return warnings
+    return [Risk("pod-replacement", text) for text in warnings]
 
 
-def describe_unsaved_data(pods: Collection[MemberPod]) -> Iterator[str]:
-    """Warn about each member without a writable volume. A restarted container gets a new file system."""
-    for pod in pods:
+def find_unsaved_data(mesh: KubernetesSettings, pods: Mapping[str, MemberPod]) -> Iterator[Risk]:
+    """Yield a risk for each member of a StatefulSet without a writable volume. A Deployment's pods are meant to be replaced."""
+    for pod in (pod for name, pod in pods.items() if mesh.group_of(name).kind == "statefulset"):
         writable = {one["name"] for one in dig(pod.raw, "spec.volumes", ()) if _READ_ONLY_VOLUMES.isdisjoint(one)}
         if not any(one["name"] in writable and not one.get("readOnly") for one in pod.spec.get("volumeMounts", ())):
-            yield f"the container {pod.container} has no writable volume, so a restart erases any data that only it holds"
+            message = f"the container {pod.container} has no writable volume, so a restart erases any data that only it holds"
+            yield Risk("data-loss", message)
 
 
 def _describe_added_labels(workload: KubeObject, pods: Collection[MemberPod]) -> Iterator[str]:

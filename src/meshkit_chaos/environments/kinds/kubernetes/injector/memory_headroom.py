@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import PodMeters
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig, parse_quantity
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.plan_problems import possible_targets
+from meshkit_chaos.environments.kinds.kubernetes.preflight import explain_cannot_meter
+from meshkit_chaos.environments.risks import Risk, require_accepted
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.plan.step_compiler import fault_steps
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 
 HELPER_MEMORY_MIB: Final = 20
 
@@ -37,8 +41,24 @@ def _find_limited_pods(pods: Mapping[str, MemberPod], plan: Plan) -> dict[str, M
     return dict({pod.uid: (name, pod) for name, pod in hosts.items() if pod.running and _memory_limit(pod)}.values())
 
 
+def _unmeasured_memory(pod_names: Iterable[str], reason: str) -> Risk:
+    return Risk(
+        "unmeasured-memory",
+        f"with less than {HELPER_MEMORY_MIB} MiB free, a helper can get a member OOM-killed, and the free memory of "
+        f"{', '.join(sorted(pod_names))} cannot be measured: {reason or 'the measuring pod sent no reading'}",
+    )
+
+
+async def find_memory_risks(
+    api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod], plans: Sequence[Plan]
+) -> list[Risk]:
+    """Return the risk that ``require_memory_for_helpers`` would find, as far as a dry run shows it."""
+    names = {pod.name for plan in plans for pod in _find_limited_pods(pods, plan).values()} if mesh.helper_image else set()
+    return [_unmeasured_memory(names, reason)] if names and (reason := await explain_cannot_meter(api, mesh)) else []
+
+
 async def require_memory_for_helpers(scope: ActionContext, plan: Plan) -> None:
-    """Raise EnvironmentProblem if a pod is too close to its limit. Warn if that cannot be measured."""
+    """Raise EnvironmentProblem if a pod is too close to its limit, or if it cannot be measured and that is not accepted."""
     if not (pods := _find_limited_pods(scope.pods.last, plan)):
         return
     sys.stderr.write("checking that the pods have enough memory for the helpers …\n")
@@ -59,7 +79,4 @@ async def require_memory_for_helpers(scope: ActionContext, plan: Plan) -> None:
                 hint=f"raise the limit until {HELPER_MEMORY_MIB} MiB are free, or use `stop`, which needs no helper",
             )
     if unmeasured:
-        sys.stderr.write(
-            f"warning: the free memory of {', '.join(unmeasured)} cannot be measured; with less than {HELPER_MEMORY_MIB} MiB, "
-            "a helper can get the member OOM-killed\n"
-        )
+        require_accepted([_unmeasured_memory(unmeasured, await explain_cannot_meter(scope.api, scope.mesh))], plan.environment)
