@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import subprocess
 import sys
@@ -67,7 +68,7 @@ def test_the_api_takes_a_context(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 @pytest.mark.slow
 @async_test
 async def test_a_run_and_its_recovery_use_the_cluster_of_the_option(tmp_path: Path) -> None:
-    """The file pins another cluster, which is also current. The recovery has only the run's journal."""
+    """The file pins another cluster, which is also current. Commands get the same context, and the recovery has only the run's journal."""
 
     async def command(*words: str, state: str = "state") -> tuple[int, str]:
         variables = os.environ | {"KUBECONFIG": paths, "MESHKIT_CHAOS_STATE": str(tmp_path / state)}
@@ -81,12 +82,14 @@ async def test_a_run_and_its_recovery_use_the_cluster_of_the_option(tmp_path: Pa
         own = choose_context("", os.environ)
         paths = os.pathsep.join([write_kubeconfig(tmp_path, "p")["KUBECONFIG"], os.environ["KUBECONFIG"]])
         write_environment_file(tmp_path, context="p")
-        write_scenario_file(tmp_path, trial=[STEPS["partition"]])
-        code, output = await command("run", "--out=out", f"--context={own.name}")
+        file = write_scenario_file(tmp_path, trial=[STEPS["partition"]])
+        probe = {"command": ["sh", "-c", f"grep -q {own.name} $(echo $KUBECONFIG | cut -d: -f1)"], "timeout": "10s"}
+        write_json(file, json.loads(file.read_text()) | {"indicators": {"answers": {"probe": probe}}})
+        code, output = await command("run", "--allow-commands", "--out=out", f"--context={own.name}")
         assert str(own) in output, output
         run = tmp_path / "out/runs/trial/001"
         assert read_events(run).started.cluster == own.cluster.server
-        code, output = await command("run", "--env=staging", "--context=p", "--out=other")
+        code, output = await command("run", "--allow-commands", "--env=staging", "--context=p", "--out=other")
         assert (code, "but you chose the context p" in " ".join(output.split())) == (2, True), output
 
         lines = (run / "journal.jsonl").read_text().splitlines(keepends=True)

@@ -120,31 +120,21 @@ async def survey_project(
         *_find_shared_namespaces({name: one for name, one in services.items() if not specs[name].once}, plans),
     ]
     outside_access = [
-        # Listing a read-only mount such as `/` under `compose.shared` would also share every writable mount below it.
-        *(
-            one.describe(running)
-            for one in places
-            if one.read_only and not _is_listed(one, shared) and one.source not in socket_users.values()
-        ),
         *describe_outside_references(isolated),
         *describe_unaddressed_commands(commands, stack_ports),
         *(f"requests to {address} reach the container {one.name}, outside the project" for address, one in outside.items()),
         *(f"{reason}, which is outside the project" for port, reason in used.items() if port not in needed),
     ]
     concerns: list[Concern] = [
-        *(place.describe(running) for place in places if place.why_not_copied and _is_listed(place, shared)),
+        *_describe_uncopied(places, shared, running),
         *find_label_readers(original, running, engine.name),
         *(Risk("outside-access", text) for text in outside_access),
         *(
             Risk("replaced-image", f"a run replaces the image {image}, because another Dockerfile needs that name")
             for image in sorted(base_images(model, original["name"]))
         ),
+        *_describe_occupied_ports(needed),
     ]
-    if needed:
-        ports = ", ".join(map(str, sorted(needed)))
-        concerns.append(
-            f"{needed[min(needed)]}, so a run occupies the host's ports {ports}; do not start your own stack meanwhile"
-        )
     rejected, warnings = weigh_concerns(concerns, state.description)
     return Survey(
         places=places,
@@ -154,6 +144,20 @@ async def survey_project(
         warnings=warnings,
         notes=[place.describe(running) for place in places if not place.why_not_copied],
     )
+
+
+def _describe_occupied_ports(needed: dict[int, str]) -> Iterator[str]:
+    if needed:
+        ports = ", ".join(map(str, sorted(needed)))
+        yield f"{needed[min(needed)]}, so a run occupies the host's ports {ports}; do not start your own stack meanwhile"
+
+
+def _describe_uncopied(places: Iterable[SharedPlace], shared: Sequence[str], running: Sequence[Container]) -> Iterator[Concern]:
+    for place in (place for place in places if place.why_not_copied):
+        if _is_listed(place, shared):
+            yield place.describe(running)
+        elif place.read_only:  # listing a mount such as `/` would also share every writable mount below it
+            yield Risk("outside-access", place.describe(running))
 
 
 def _is_listed(place: SharedPlace, shared: Sequence[str]) -> bool:
