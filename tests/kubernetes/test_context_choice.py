@@ -68,7 +68,7 @@ def test_the_api_takes_a_context(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 @pytest.mark.slow
 @async_test
 async def test_a_run_and_its_recovery_use_the_cluster_of_the_option(tmp_path: Path) -> None:
-    """The file pins another cluster, which is also current. Commands get the same context, and the recovery has only the run's journal."""
+    """The file pins another cluster. Commands get the same context, and the recovery has only the journal."""
 
     async def command(*words: str, state: str = "state") -> tuple[int, str]:
         variables = os.environ | {"KUBECONFIG": paths, "MESHKIT_CHAOS_STATE": str(tmp_path / state)}
@@ -84,7 +84,9 @@ async def test_a_run_and_its_recovery_use_the_cluster_of_the_option(tmp_path: Pa
         write_environment_file(tmp_path, context="p")
         file = write_scenario_file(tmp_path, trial=[STEPS["partition"]])
         probe = {"command": ["sh", "-c", f"grep -q {own.name} $(echo $KUBECONFIG | cut -d: -f1)"], "timeout": "10s"}
-        write_json(file, json.loads(file.read_text()) | {"indicators": {"answers": {"probe": probe}}})
+        scenarios = json.loads(file.read_text()) | {"indicators": {"answers": {"probe": probe}}}
+        scenarios["scenarios"][0]["steady_state"]["for"] = "3s"
+        write_json(file, scenarios)
         code, output = await command("run", "--allow-commands", "--out=out", f"--context={own.name}")
         assert str(own) in output, output
         run = tmp_path / "out/runs/trial/001"
