@@ -184,6 +184,10 @@ def _dump_workload(workload: Workload) -> YamlMapping:
 
 
 def _dump_check(check: Check) -> YamlMapping:
+    return _dump_request(check) | ({"writes": True} if not isinstance(check, ReadyCheck) and check.writes else {})
+
+
+def _dump_request(check: Check) -> YamlMapping:
     """Convert an HTTP, TCP or command check to its YAML mapping."""
     match check:
         case HttpCheck():

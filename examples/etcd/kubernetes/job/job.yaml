@@ -26,7 +26,7 @@ spec:
             - -c
             - |
               meshkit-chaos run --file "$DOCUMENTS/chaos-scenarios.yaml" --env "$DOCUMENTS/running.yaml" \
-                --subject "cluster=$CLUSTER" --allow-writes --wait 10m --out results &
+                --subject "cluster=$CLUSTER" --wait 10m --out results &
               trap 'kill $!' TERM
               wait $!
               verdict=$?
