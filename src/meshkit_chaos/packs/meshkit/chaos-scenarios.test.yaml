@@ -36,6 +36,10 @@ tests:
     scenario: leader-frozen
     world: {leader back after: 11500ms}
     expect: {verdict: fail, objective: converge-one-leader}
+  - name: the node that thaws gives one stale answer, which is only the known failure
+    scenario: leader-frozen
+    world: {leader back after: 4s, two leaders: {after: revert, for: 100ms}}
+    expect: {verdict: pass, objective: no-second-leader}
   - name: the node that thaws leads on for 600 ms beside the new leader
     scenario: leader-frozen
     world: {leader back after: 4s, two leaders: {after: revert, for: 600ms}}
