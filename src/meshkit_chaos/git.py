@@ -13,6 +13,7 @@ from pathlib import Path
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.logs import logger
+from meshkit_chaos.redaction.credentials import without_password
 
 _Query = tuple[Path, tuple[str, ...], bytes]
 _answers: ContextVar[dict[_Query, subprocess.CompletedProcess[bytes]]] = ContextVar("git_answers")
@@ -71,12 +72,6 @@ def safe_directory_hint(stderr: str) -> str:
     """
     found = re.search(r"git config --global --add safe\.directory (?:'[^']*'|[^\s;]+)", stderr)
     return f"the checkout belongs to another user: trust it with `{found[0]}`" if found else ""
-
-
-def without_password(text: str) -> str:
-    """Mask the credentials of URLs in a text, even if they contain an unescaped slash or @, or are a URL parameter."""
-    text = re.sub(r"://(?:[^/:\s]*:\S*|[^/@\s]+)@", "://***@", text)
-    return re.sub(r"(?<=password=)[^&\s]+", "***", text)
 
 
 def git_output(folder: Path, *arguments: str) -> str:

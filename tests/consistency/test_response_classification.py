@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.workload_clients.request_client import RequestClient
 from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.slo import HttpCheck, TcpCheck

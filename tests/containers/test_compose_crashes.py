@@ -9,6 +9,7 @@ import contextlib
 import os
 import random
 import signal
+from pathlib import Path
 
 import pytest
 from lab_runs import LabRun, Sandbox, let_pass, wait_for
@@ -17,6 +18,7 @@ from small_compose_project import SCENARIOS, running_project, write_project
 
 from command_stopping import stop_command
 from meshkit_chaos.clock import boot_id
+from meshkit_chaos.run.rollback_after_crash import read_events
 from meshkit_chaos.run_journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(1800)]
@@ -116,7 +118,8 @@ def test_recover_after_reboot_uses_the_runs_own_engine(corner: Sandbox, engine: 
     run.ended()
     engine.docker("rm", engine.container("node"))  # leaves its anonymous volume behind
     engine.stop()
-    for file in (run.folder / "journal.jsonl", run.folder / "environment/environment.json"):
+    state = Path(read_events(run.folder).started.environment_folder)
+    for file in (run.folder / "journal.jsonl", state / "environment.json"):
         file.write_text(file.read_text().replace(boot_id(), "an-earlier-boot"))
     code, details = run_recover(run)
     assert (code, f"project chaos-{run.marker.lower()} may still be there" in details) == (3, True), details

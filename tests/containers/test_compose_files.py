@@ -27,6 +27,7 @@ from small_compose_project import (
     write_project,
 )
 
+from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import CpuLimit, Impose, Kill, Lift, LinkPolicy, MemoryLimit, NamedLever, Start, Stop
@@ -109,6 +110,40 @@ def test_a_teams_project_runs_twice_at_once(tmp_path: Path, engine: PrivateEngin
     assert '"Action":"update"' in (tmp_path / "logs/web-node/events.jsonl").read_text()
     assert "PASSWORD" in json.loads((tmp_path / "logs/web-node/inspect.json").read_text())["Config"]["Env"]
     engine.docker("volume", "rm", "kept")
+
+
+def test_credentials_of_a_project_are_redacted_from_its_logs(tmp_path: Path, engine: PrivateEngine) -> None:
+    """They come from `.env`, an env file, a secret and an argument. A password that is also the image's name stays."""
+    (tmp_path / ".env").write_text('export DB_PASSWORD="made-up dotenv" # comment\n')
+    (tmp_path / "node.env").write_text("API_TOKEN=made-up-env-file\nTOKEN_TTL=readable\nCACHE_PASSWORD=busybox\n")
+    (tmp_path / "license").write_text("made-up-secret\n")
+    script = "echo $$LOGIN $$API_TOKEN $$TOKEN_TTL $$CACHE_PASSWORD $$1; busybox cat /run/secrets/license; busybox sleep 60"
+    compose = f"""
+secrets: {{license: {{file: license}}}}
+services:
+  node:
+    image: local/busybox
+    stop_signal: SIGKILL
+    command: [busybox, sh, -c, "{script}", --client-secret, made-up-argument]
+    env_file: [node.env]
+    environment: {{LOGIN: "shop/${{DB_PASSWORD}}"}}
+    secrets: [license]
+    healthcheck: {{test: [CMD, busybox, "true"], interval: 200ms}}
+"""
+    mesh = "version: 1\nname: mesh\nkind: compose\ncompose: {files: [compose.yaml]}\nmembers: [node]\n"
+
+    async def work() -> None:
+        async with deployed(tmp_path, mesh, compose):
+            taken_over = open_environment(tmp_path / "environment")  # as after a crash of the runner
+            await DRIVER.collect_logs(taken_over, tmp_path / "logs")
+            await taken_over.close()
+
+    asyncio.run(work())
+    assert (tmp_path / "logs/node/node.log").read_text().splitlines() == [
+        "shop/[secret DB_PASSWORD] [secret API_TOKEN] readable busybox [secret client-secret]",
+        "[secret license]",
+    ]
+    assert not [file for file in (tmp_path / "logs/node").iterdir() if "made-up" in file.read_text()]
 
 
 @pytest.mark.parametrize("own", ["", "    mem_limit: 200m\n"], ids=["unlimited", "limited"])

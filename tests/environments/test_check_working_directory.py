@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from meshkit_chaos.environments.http_tcp_command_checks import run_redacted_check
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.slo import CommandCheck, Duration
 
 

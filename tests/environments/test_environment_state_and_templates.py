@@ -31,6 +31,7 @@ from meshkit_chaos.environments.state_directory import (
 )
 from meshkit_chaos.environments.template_substitution import render, render_check
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem, UsageError
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.slo import CommandCheck, HttpCheck, TcpCheck
 
@@ -272,7 +273,7 @@ def collect_sample_logs(tmp_path: Path, *logs: str) -> list[LogCollected | Probl
     (tmp_path / "outside.log").write_text("not yours")
     (tmp_path / "data" / "node-1" / "link.log").symlink_to(tmp_path / "outside.log")
     (tmp_path / "data" / "node-1" / "up").symlink_to(tmp_path)
-    return collect_logs(state, tmp_path / "logs")
+    return collect_logs(state, tmp_path / "logs", redactor=Redactor())
 
 
 def test_logs_are_collected(tmp_path: Path) -> None:
@@ -308,7 +309,7 @@ def test_long_log_is_truncated_to_its_tail(tmp_path: Path) -> None:
     state = make_state(tmp_path)
     Path(state.members[0].folder).mkdir(parents=True)
     Path(state.members[0].log).write_bytes(b"x" * (6 * 2**20) + b"the end")
-    (fact,) = collect_logs(state, tmp_path / "logs")
+    (fact,) = collect_logs(state, tmp_path / "logs", redactor=Redactor())
     assert isinstance(fact, LogCollected)
     assert fact.truncated
     kept = (tmp_path / "logs" / "node-1" / "node-1.log").read_bytes()

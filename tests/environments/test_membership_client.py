@@ -13,7 +13,7 @@ import httpx2
 import pytest
 
 from meshkit_chaos.environments.membership_api_client import MembershipClient
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.virtual_time import VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment_file_model import MembershipCall, MembershipDescription, MembershipList

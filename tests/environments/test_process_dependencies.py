@@ -65,7 +65,8 @@ async def _check_store_actions(environment: ProcessEnvironment) -> None:
 
 
 async def _check_store_log(environment: ProcessEnvironment, kept: Path) -> None:
-    logs = {event.member for event in collect_logs(environment.state, kept) if isinstance(event, LogCollected)}
+    events = collect_logs(environment.state, kept, redactor=environment.secrets.redactor)
+    logs = {event.member for event in events if isinstance(event, LogCollected)}
     assert "store" in logs
     port = next(spec for spec in environment.state.members if spec.name == "store").values["member.port.client"]
     assert (kept / "store" / "store.log").read_text().strip() == f"serves port {port}"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.secret_resolution_and_redaction import read_secret
+from meshkit_chaos.environments.secret_resolution import read_secret
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
 from meshkit_chaos.scenario.environment_file_model import SecretSource

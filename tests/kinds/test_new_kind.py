@@ -2,7 +2,6 @@
 
 import json
 import re
-import shutil
 from pathlib import Path
 
 import pytest
@@ -49,12 +48,11 @@ def test_new_kind_works_with_every_command(capsys):
     assert not find_member_threads(started.run)
 
     whole = journal.read_text()
-    for _ in ("with its state", "without"):
-        journal.write_text(whole[: whole.index("\n", whole.index('"fault.injected"')) + 1])
-        Member(started.run + "a", "hello").start()
-        assert run(["recover", "out"]) == 0, capsys.readouterr()
-        assert not find_member_threads(started.run)
-        shutil.rmtree(journal.parent / "environment", ignore_errors=True)
+    assert not Path(started.environment_folder).exists()
+    journal.write_text(whole[: whole.index("\n", whole.index('"fault.injected"')) + 1])
+    Member(started.run + "a", "hello").start()
+    assert run(["recover", "out"]) == 0, capsys.readouterr()
+    assert not find_member_threads(started.run)
 
 
 def test_undeclared_action_is_rejected(capsys, golden):

@@ -9,7 +9,7 @@ import pytest
 from msgspec import structs
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.errors import CannotRun, JournalDamaged
 from meshkit_chaos.indicators import JournalFacts
 from meshkit_chaos.json_codec import decode, encode

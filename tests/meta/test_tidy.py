@@ -22,6 +22,7 @@ CLOCKS = {
     "date": {"today"},
 }
 PURE_ROOMS = {
+    "redaction",
     "slo",
     "promql",
     "consistency",

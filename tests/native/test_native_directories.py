@@ -17,6 +17,7 @@ from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.native_binaries import directory_content
 from meshkit_chaos.native_binaries.verified_copy import copy_and_verify, require_unchanged_copy
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.scenario.environment_file_model import BinaryDescription
 
 APP, COPY = Path("app"), Path("copies/app")
 COMMAND = 'command: [python3, "${binary.app}/server.py"'
@@ -69,7 +70,8 @@ def test_ignored_files_count_if_a_command_builds_the_directory() -> None:
     shell("echo node_modules > .gitignore; mkdir app/node_modules kept; touch app/node_modules/a.js")
     facts = install()
     assert (COPY / "node_modules/a.js").exists()
-    shell(f"tar -xf {_keep_copy(facts, Path('kept/app'), is_source=False)} -C kept")
+    archive = _keep_copy(facts, Path("kept/app"), BinaryDescription(name="app", path=facts.path, build=("make",)))
+    shell(f"tar -xf {archive} -C kept")
     assert parse_subject((), ("kept/app",)).digests == (facts.digest,)
 
 

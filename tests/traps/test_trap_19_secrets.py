@@ -152,8 +152,7 @@ def test_trap_19_a_secret_that_members_are_given_and_print_reaches_no_file(corne
     assert log.startswith("starting with token [secret TOKEN] ")
     assert log.count("[secret TOKEN]") == 4
     assert json.loads((corner.out / "verdict.json").read_bytes())["subject"] == {"build": "[secret TOKEN]"}
-    state = json.loads((corner.out / "runs" / "member-killed" / "001" / "environment" / "environment.json").read_bytes())
-    assert state["members"][0]["env"]["MESH_TOKEN"] == "${secret.TOKEN}"
+    assert "${secret.TOKEN}" in str(corner.record.started)
     assert corner.record.first(ev.SecretLeaked) is None
 
 

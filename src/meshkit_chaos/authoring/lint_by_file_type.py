@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
-from meshkit_chaos.git import without_password
 from meshkit_chaos.input_files import (
     MODULES,
     OVERRIDES,
@@ -24,6 +23,7 @@ from meshkit_chaos.input_files import (
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project, project_or_defaults
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
+from meshkit_chaos.redaction.credentials import without_password
 from meshkit_chaos.scenario.yaml_file_loaders import lint_environment, load_environment, load_scenarios
 from meshkit_chaos.text_files import plain_utf8
 from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from statistics import fmean
 from typing import Final
 
@@ -23,10 +22,11 @@ from meshkit_chaos.bisect.single_commit_runner import CommitRunner, describe_tri
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.commit_builds.build_cache import CommitBuild
 from meshkit_chaos.commit_builds.commit_range import OLDEST, CommitRange, iter_positions
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets, learn_scenarios
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.execution.environment_per_run import compute_environment_class
 from meshkit_chaos.logs import logger
+from meshkit_chaos.redaction.credentials import format_command
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
@@ -183,8 +183,9 @@ class Bisection:
         failures = [trial.results[search.objective].failed for trial in search.decided if trial.commit == failing.id]
         if any(failures) and not all(failures):
             words += ["--runs", str(min(MAX_PAIRS, _EXPECTED_FAILURES * len(failures) // sum(failures)))]
-        redact = Secrets.from_description(self.runner.environment).redactor.text
-        return shlex.join(map(redact, [*words, *self.runner.options.to_arguments()]))
+        redactor, options = Secrets.from_description(self.runner.environment).redactor, self.runner.options
+        learn_scenarios(redactor, self.runner.environment, [self.scenario])
+        return format_command([*words, *replace(options, variables=redactor.variables(options.variables)).to_arguments()])
 
 
 def _describe_progress(state: SearchState, trial: CommitTrial) -> str:

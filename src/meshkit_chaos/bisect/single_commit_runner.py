@@ -35,7 +35,7 @@ from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.crashed_run_cleanup import find_runs_to_recover
-from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunObservers, compute_environment_class
+from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunObservers, compute_environment_class, hide_secrets
 from meshkit_chaos.execution.last_release import with_release_before, with_release_of
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.input_files import (
@@ -46,7 +46,7 @@ from meshkit_chaos.input_files import (
     read_environment_sources,
 )
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
-from meshkit_chaos.logs import add_redactor, logger
+from meshkit_chaos.logs import logger
 from meshkit_chaos.plan.cordon_permission import find_cordoning_scenarios
 from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.report.text_escaping import one_line
@@ -122,7 +122,7 @@ class CommitRunner:
             )
         with closing(DeployedRunTarget(self.environment, self.options.variables, RunObservers())) as run_target:
             run_target.authorize_commands(scenarios, allow=self.options.allow_commands)
-            add_redactor(run_target.redactor.text)
+            hide_secrets(run_target, scenarios)
 
     def describe_borrowed_files(self, commit: Commit) -> Iterator[str]:
         """Yield a note if newer files, other than the YAML files, were added to a commit to build it."""

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.git import without_password
 from meshkit_chaos.logs import logger, redact
+from meshkit_chaos.redaction.credentials import without_password
 
 _LEAST_URGENT_FIRST: Final = (0, 2, 1, 4, 5, 3)
 

@@ -16,8 +16,9 @@ from meshkit_chaos.execution.native_builds import BUILD_RESULT_FILE, read_build_
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.logs import logger
-from meshkit_chaos.native_binaries.directory_content import copy_content, list_build
+from meshkit_chaos.native_binaries.directory_content import copy_content, hash_content, list_build, list_content
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.scenario.environment_file_model import BinaryDescription
 
 BINARIES: Final = Path("chaos-binaries")
 
@@ -42,20 +43,23 @@ def build_and_keep(steps: Steps, environment: str, *, taken: Collection[Path | N
     sums = []
     for binary in read_build_report(out).binaries:
         if binary.ok and binary.facts is not None:
-            copy = _keep_copy(binary.facts, out / "bin" / binary.name, is_source=not declared[binary.name].build)
+            copy = _keep_copy(binary.facts, out / "bin" / binary.name, declared[binary.name])
             sums.append(f"{file_sha256(copy)}  bin/{copy.name}\n")
     (out / "SHA256SUMS").write_text("".join(sums), encoding="utf-8")
     return out
 
 
-def _keep_copy(facts: BinaryFacts, copy: Path, *, is_source: bool) -> Path:
+def _keep_copy(facts: BinaryFacts, copy: Path, binary: BinaryDescription) -> Path:
     """Copy a binary, and return the new file. A directory becomes an archive, because artifacts lose modes and links."""
     if facts.is_directory:
-        entries, copy = list_build(Path(facts.path), is_source=is_source), Path(f"{copy}.tar")
+        entries, copy = (
+            list_build(Path(facts.path), is_source=not binary.build, include=binary.include or ()),
+            Path(f"{copy}.tar"),
+        )
         with tempfile.TemporaryDirectory() as scratch, tarfile.open(copy, "w") as archive:
             copy_content(entries, tree := Path(scratch, copy.stem))
             archive.add(tree, arcname=tree.name)
-            digest = file_sha256(tree)
+            digest = hash_content(list_content(tree))
     else:
         digest = file_sha256(Path(shutil.copy(facts.path, copy)))
     if digest != facts.digest:

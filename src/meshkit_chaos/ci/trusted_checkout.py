@@ -13,11 +13,12 @@ from typing import Final
 from meshkit_chaos.ci.job_context import JobContext
 from meshkit_chaos.ci.job_variables import GIT_TOKEN, git_variables, job_token
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.git import GitUnavailable, call_git, git_output, safe_directory_hint, without_password
+from meshkit_chaos.git import GitUnavailable, call_git, git_output, safe_directory_hint
 from meshkit_chaos.history.git_branch_store import DEFAULT_BRANCH
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project, find_project, project_or_defaults
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
+from meshkit_chaos.redaction.credentials import without_password
 
 _ORIGIN: Final = "refs/remotes/origin/"
 _TIMEOUT_S: Final = 1800

@@ -15,6 +15,7 @@ import click
 from meshkit_chaos.cli.ci_log_command_escaping import escape_ci_commands_in_json
 from meshkit_chaos.cli.project_defaults import SCENARIO_FILE, fallback_environment, from_project
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.redaction.credentials import MASK
 from meshkit_chaos.slo.quantities import Duration
 from meshkit_chaos.text_formatting import PLACEHOLDER
 
@@ -123,8 +124,8 @@ def parse_key_values(values: Sequence[str], *, option: str) -> dict[str, str]:
         key, equals, text = value.partition("=")
         if not equals or not key.strip():
             raise UsageError(f"{option} {value!r} is not KEY=VALUE", hint=f"for example, {option} version=1.4.2")
-        if text == PLACEHOLDER:
-            raise UsageError(f"{option} {value!r} still has its placeholder", hint=f"replace {PLACEHOLDER} with the real value")
+        if placeholder := PLACEHOLDER if text == PLACEHOLDER else next(iter(MASK.findall(text)), ""):
+            raise UsageError(f"{option} {value!r} still has its placeholder", hint=f"replace {placeholder} with the real value")
         if parsed.get(key, text) != text:
             raise UsageError(f"{option} {key} is given twice: {parsed[key]!r} and {text!r}")
         parsed[key] = text

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -31,6 +30,7 @@ from meshkit_chaos.execution.run_command_orchestration import TargetOptions, cho
 from meshkit_chaos.execution.worst_injection_time_search import search_worst_offset
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
 from meshkit_chaos.logs import logger
+from meshkit_chaos.redaction.credentials import format_command
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_injection_offset
 
@@ -110,7 +110,7 @@ def worst_command(
         target, name, search, spread=parse_nonnegative_duration(spread, option="--spread"), out=out
     ) as reported:
         code = print_verdict(reported, output_format=form)
-    where = ["--file", str(file), *(["--env", environment] if environment else []), *(f"--var={pair}" for pair in given)]
+    where = ["--file", str(file), *(["--env", environment] if environment else [])]
     _log_worst_offset(
         reported.results.verdict, ["run", reported.results.started.scenarios[0].id, *where, "--seed", str(search.seed)]
     )
@@ -135,4 +135,5 @@ def _log_worst_offset(verdict: InvocationVerdict, rerun_args: Sequence[str]) -> 
     run, finding = worst
     moment = Duration(run.moment or 0)
     logger.info(f"\nthe worst injection offset is {format_injection_offset(moment.ns, run.spread or 0)}: {finding.sentence}")
-    logger.info(f"to repeat it: {shlex.join(['meshkit-chaos', *rerun_args, '--moment', str(moment)])}")
+    variables = (f"--var={name}={run.variables[name]}" for name in run.given)
+    logger.info(f"to repeat it: {format_command(['meshkit-chaos', *rerun_args, *variables, '--moment', str(moment)])}")

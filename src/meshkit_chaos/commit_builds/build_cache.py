@@ -12,7 +12,6 @@ import re
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Final
 
 import msgspec
 from msgspec import Struct, structs
@@ -25,6 +24,7 @@ from meshkit_chaos.commit_builds.version_stamps import read_edits
 from meshkit_chaos.commit_builds.worktrees import Worktrees
 from meshkit_chaos.durable_files import make_folders, sync_folder, write_durably
 from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentProblem, UsageError
 from meshkit_chaos.input_files import load_environment_if_valid
@@ -32,12 +32,10 @@ from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
 from meshkit_chaos.native_binaries.build import BuildContext, build
 from meshkit_chaos.native_binaries.directory_content import copy_content, list_build
+from meshkit_chaos.redaction.credentials import is_credential_name
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.binary_references import binaries_used_by, launch_texts, programs_in_binary
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
-
-_SECRET: Final = re.compile(r"(?i)token|secret|passw|credential|auth|_key$")
-"""Credentials change from job to job, but do not change a build."""
 
 
 class CommitBuild(Struct, frozen=True, kw_only=True):
@@ -256,8 +254,8 @@ class BuildCache:
         if not recipe.document:
             files += [root / path for binary in recipe.varied for path in find_build_scripts(binary, root)]
         scripts = [borrowed_digest(file) for file in files if os.path.isfile(file)]  # noqa: PTH113  # the word may be too long
-        if passed := [
-            (name, os.environ.get(name)) for binary in recipe.varied for name in binary.pass_on if not _SECRET.search(name)
+        if passed := [  # credentials change from job to job, but do not change a build
+            (name, os.environ.get(name)) for binary in recipe.varied for name in binary.pass_on if not is_credential_name(name)
         ]:
             scripts.append(hashlib.sha256(repr(passed).encode()).hexdigest())
         settings = recipe.sources.build_settings.replace(recipe.files_root, "")
@@ -349,7 +347,11 @@ class BuildCache:
             structs.replace(binary, pass_on=(*binary.pass_on, *marker_env)),
             path=binary.path,
             context=BuildContext(
-                base=root, logs=self._records / commit.id, seen={**os.environ, **marker_env}, clock=self._clock
+                base=root,
+                logs=self._records / commit.id,
+                seen={**os.environ, **marker_env},
+                clock=self._clock,
+                redactor=Secrets.from_description(self.recipe.environment).redactor,
             ),
             programs=programs_in_binary(self.recipe.environment, binary.name),
         )
@@ -357,7 +359,7 @@ class BuildCache:
             raise EnvironmentProblem(f"{binary.name}: {built.problems[0]}")
         make_folders(self._binaries)
         if built.facts.is_directory:
-            self._store_directory(root / binary.path, built.facts.digest, is_source=not binary.build)
+            self._store_directory(root / binary.path, built.facts.digest, binary)
         else:
             self._store_file(root / binary.path, built.facts.digest)
         return built.facts.digest
@@ -371,12 +373,12 @@ class BuildCache:
             self._driver.build_images(self.recipe.environment, relocate) if self.recipe.builds_images(self.repository) else {}
         )
 
-    def _store_directory(self, directory: Path, digest: str, *, is_source: bool) -> None:
+    def _store_directory(self, directory: Path, digest: str, binary: BinaryDescription) -> None:
         """Copy a directory into the cache atomically. Each run verifies the digest, so the files are not synced."""
         if not (self._binaries / digest).exists():
             partial = self._binaries / ".new-directory"
             shutil.rmtree(partial, ignore_errors=True)
-            copy_content(list_build(directory, is_source=is_source), partial)
+            copy_content(list_build(directory, is_source=not binary.build, include=binary.include or ()), partial)
             partial.replace(self._binaries / digest)
 
     def _store_file(self, file: Path, digest: str) -> None:

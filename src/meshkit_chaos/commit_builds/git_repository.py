@@ -19,8 +19,9 @@ from typing import Final
 from meshkit_chaos.commit_builds.commit_range import Commit, CommitRange
 from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.git import GitUnavailable, call_git, safe_directory_hint, without_password
+from meshkit_chaos.git import GitUnavailable, call_git, safe_directory_hint
 from meshkit_chaos.logs import logger
+from meshkit_chaos.redaction.credentials import without_password
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.text_formatting import format_count
 

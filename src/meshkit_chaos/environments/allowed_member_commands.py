@@ -14,7 +14,7 @@ from pathlib import Path
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, NetworkLocation
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, run_command
 from meshkit_chaos.environments.template_substitution import render
@@ -84,4 +84,4 @@ class CommandRunner:
         except asyncio.CancelledError as error:
             error.__notes__ = [redact(note) for note in getattr(error, "__notes__", ())]
             raise
-        return replace(result, first_line=redact(result.first_line), tail=redact(result.tail))
+        return replace(result, first_line=self.secrets.redactor.declared.text(result.first_line), tail=redact(result.tail))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
+from meshkit_chaos.environments.saved_credentials import load_credentials
 from meshkit_chaos.environments.state_directory import load_owned_state
 
 
@@ -14,4 +15,8 @@ def open_environment(folder: Path) -> StandingEnvironment | None:
     Raises EnvironmentProblem if the state belongs to another user or is damaged.
     """
     state = load_owned_state(folder)
-    return None if state is None else load_driver(state.description).open(state, folder)
+    if state is None:
+        return None
+    environment = load_driver(state.description).open(state, folder)
+    load_credentials(folder, environment.secrets.redactor)
+    return environment

@@ -21,7 +21,7 @@ from msgspec import structs
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, NetworkLocation
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.template_substitution import map_check_strings, render_check
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.member_http_clients import READ_ONLY_REQUEST

@@ -38,6 +38,7 @@ def install_binaries(state: EnvironmentState) -> dict[str, BinaryFacts]:
             sbom=folder / binary.sbom if binary.sbom else None,
             programs=programs_in_binary(state.description, name),
             is_source=not binary.build,
+            include=binary.include or (),
         )
     return facts
 

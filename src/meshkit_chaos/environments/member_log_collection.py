@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.secret_resolution_and_redaction import NULL_REDACTOR, Redactor
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 
 LOGS: Final = "logs"
@@ -14,9 +14,7 @@ LOGS: Final = "logs"
 _MAX_LOG_BYTES: Final = 5 * 1024 * 1024
 
 
-def collect_logs(
-    state: EnvironmentState, into: Path, *, redactor: Redactor = NULL_REDACTOR
-) -> list[LogCollected | ProblemNoted]:
+def collect_logs(state: EnvironmentState, into: Path, *, redactor: Redactor) -> list[LogCollected | ProblemNoted]:
     """Copy the end of every member's logs to ``into/<member>/``, with secrets redacted.
 
     A log that cannot be copied is reported as an event instead of an exception.

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
+import shutil
+import tempfile
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.state_directory import OPEN_RUN, QUARANTINE, STATE
 from meshkit_chaos.errors import UsageError
 
@@ -34,6 +38,28 @@ def environment_folder(environment_id: str) -> Path:
             hint="use lower-case letters, digits and hyphens, such as etcd-lab",
         )
     return state_root() / environment_id
+
+
+def run_state_folder(run: str) -> Path:
+    """Return the private state directory of the environment that one run deploys.
+
+    It has the real values of credentials, so it lies outside the results, which CI jobs upload.
+    """
+    parent = state_root().with_name("runs").absolute()
+    with contextlib.suppress(OSError):
+        make_folders(parent, mode=0o700)
+    is_usable = os.access(parent, os.W_OK)  # a container's user may have no home directory
+    return (parent if is_usable else Path(tempfile.gettempdir())) / run_state_name(run)
+
+
+def run_state_name(run: str) -> str:
+    return f"meshkit-chaos-run-{run}"
+
+
+def remove_run_state(folder: Path, run: str) -> None:
+    """Delete the private state directory of a run that has left nothing to undo."""
+    if folder.name == run_state_name(run):
+        shutil.rmtree(folder, ignore_errors=True)
 
 
 def list_environment_ids() -> tuple[str, ...]:

@@ -1,39 +1,45 @@
 """The last line of defence for secrets: redact journal events, and scan the files that a run has written.
 
 Secrets should already have been redacted at their source. A secret in an event is still redacted here. A file that contains a
-secret is reported by name, which makes the run invalid.
+declared secret is reported by name, which makes the run invalid.
 """
 
 from __future__ import annotations
 
 import zlib
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
+from meshkit_chaos.faults.member_impairment_types import NOT_MEASURED
 from meshkit_chaos.json_codec import convert, encode, to_plain_data
+from meshkit_chaos.redaction.redactor import DeclaredSecrets, Redactor
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, SAMPLES, EventRedactor
 from meshkit_chaos.run_journal.sample_block_codec import MAX_UNPACKED_BYTES
 
 _CHUNK_BYTES: Final = 8 * 1024 * 1024
 _STRUCTURAL_KEYS: Final = frozenset({"kind", "node", "lever", "check"})
+_MESSAGE_FIELDS: Final = frozenset({"message", "reason", "detail", "differences", "disagreement", "server", "others"})
+_RECOGNISED_MESSAGES: Final = (ev.EXITED_AFTER_START, ev.REDEPLOYED, ev.MOVED, NOT_MEASURED, *ev.NOT_RECOVERED)
+"""The evaluation looks for these words, one of which may also be somebody's password."""
 
 
 def build_event_redactor(redactor: Redactor) -> EventRedactor:
-    """Return a function that redacts secrets from journal events.
+    """Return a function that redacts secrets and credentials from journal events.
 
-    An event that would be unreadable after redaction is kept unchanged, and the leak scan reports it later.
+    An event that would be unreadable without a declared secret keeps it, and the leak scan reports it later.
     """
 
     def redact_event(event: ev.AnyEvent) -> ev.AnyEvent:
-        if not redactor or not redactor.find_secrets(encode(event)):
+        event = _redact_credentials(event, redactor)
+        if not redactor.declared or not redactor.declared.find_secrets(encode(event)):
             return event
         try:
-            redacted: ev.AnyEvent = convert(_redact_nested(to_plain_data(event), redactor), ev.AnyEvent)
+            redacted: ev.AnyEvent = convert(_redact_nested(to_plain_data(event), redactor.declared), ev.AnyEvent)
         except (msgspec.ValidationError, ValueError):
             return event
         return redacted
@@ -41,7 +47,24 @@ def build_event_redactor(redactor: Redactor) -> EventRedactor:
     return redact_event
 
 
-def _redact_nested(value: Any, redactor: Redactor) -> Any:
+def _redact_credentials(event: ev.AnyEvent, redactor: Redactor) -> ev.AnyEvent:
+    """Redact credentials from the settings and the messages in an event. The other fields decide verdicts and rollbacks."""
+    if isinstance(event, ev.RunStarted | ev.DeployDone | ev.VersionsIdentified):
+        return redactor.settings(event)
+    changes = {}
+    for field in _MESSAGE_FIELDS.intersection(event.__struct_fields__):
+        message = getattr(event, field)
+        redact = partial(_redact_message, redactor)
+        changes[field] = redact(message) if isinstance(message, str) else tuple(map(redact, message))
+    return msgspec.structs.replace(event, **changes) if changes else event
+
+
+def _redact_message(redactor: Redactor, message: str) -> str:
+    start = next(filter(message.startswith, _RECOGNISED_MESSAGES), "")
+    return start + redactor.text(message.removeprefix(start))
+
+
+def _redact_nested(value: Any, redactor: DeclaredSecrets) -> Any:
     """Redact secrets from all strings in nested dicts and lists, except under keys that define an event's structure."""
     match value:
         case str():
@@ -60,7 +83,7 @@ def _redact_nested(value: Any, redactor: Redactor) -> Any:
     return value
 
 
-def find_leaks(folder: Path, redactor: Redactor) -> list[ev.SecretLeaked]:
+def find_leaks(folder: Path, redactor: DeclaredSecrets) -> list[ev.SecretLeaked]:
     """Return an event for each secret found in a file below a run's directory, including compressed sample blocks."""
     if not redactor:
         return []
@@ -72,7 +95,7 @@ def find_leaks(folder: Path, redactor: Redactor) -> list[ev.SecretLeaked]:
     ]
 
 
-def _find_secrets_in_file(path: Path, redactor: Redactor) -> tuple[str, ...]:
+def _find_secrets_in_file(path: Path, redactor: DeclaredSecrets) -> tuple[str, ...]:
     """Return the names of the secrets whose values occur in a file."""
     found: set[str] = set()
     is_record = path.parent.name == SAMPLES or path.name == JOURNAL

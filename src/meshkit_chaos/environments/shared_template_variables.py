@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.environments.secret_resolution_and_redaction import secret_reference
+from meshkit_chaos.environments.secret_resolution import secret_reference
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription

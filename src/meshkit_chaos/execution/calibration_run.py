@@ -7,7 +7,7 @@ from pathlib import Path
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.environment_per_run import RunTarget
+from meshkit_chaos.execution.environment_per_run import RunTarget, hide_secrets
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
 from meshkit_chaos.execution.run_command_orchestration import (
     ZERO_DURATION,
@@ -20,7 +20,6 @@ from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.indicator_calibration.outage_scenarios import OUTAGES, Outage
 from meshkit_chaos.indicator_calibration.results import CalibrationResult
 from meshkit_chaos.indicator_calibration.runner import Calibration, calibrate
-from meshkit_chaos.logs import add_redactor
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.slo import Duration
 
@@ -45,7 +44,7 @@ def run_calibration(
                 hold=hold,
             )
             run_target.authorize_commands(tuple(calibration.scenarios.values()), allow=target.allow_commands)
-            add_redactor(run_target.redactor.text)
+            hide_secrets(run_target, scenarios.scenarios)
             with (
                 hold_environment_lease(run_target, target.history, None, wait=ZERO_DURATION) as lease,
                 latch_signals() as signals,

@@ -40,6 +40,7 @@ from meshkit_chaos.errors import (
 from meshkit_chaos.execution.busy_retry import retry_while_busy
 from meshkit_chaos.execution.environment_ids import choose_environment_id, find_namesakes, identify_system, registered_system
 from meshkit_chaos.execution.persistent_environment_runs import attach_environment
+from meshkit_chaos.execution.recorded_credentials import restore_environment
 from meshkit_chaos.judge.final_environment_state import determine_environment_state
 from meshkit_chaos.logs import logger
 from meshkit_chaos.run.fault_rollback_verification import BUILD_DIFFERENCES, SETTING_DIFFERENCE
@@ -348,7 +349,7 @@ def _register_from_journal(run: Path, options: RecoverCommandOptions) -> None:
     require_cluster_of_run(started, load_driver(description).locate_cluster(with_variables(description, options.variables)))
     logger.info(f"environment {started.environment_id} is not registered here; registering it from the run's journal")
     attach_environment(
-        description,
+        restore_environment(description, options.variables),
         options.variables,
         environment_id=started.environment_id,
         allow_commands=options.allow_commands,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -95,9 +96,9 @@ def update_origin(folder: Path) -> DeploymentOrigin:
     return origin
 
 
-def read_digest(path: Path, *, is_source: bool = True) -> str:
+def read_digest(path: Path, *, is_source: bool = True, include: Sequence[str] = ()) -> str:
     """Return the digest of a file or directory build, or an empty string if it cannot be read."""
     try:
-        return hash_content(list_build(path, is_source=is_source)) if path.is_dir() else digest_of(path)
+        return hash_content(list_build(path, is_source=is_source, include=include)) if path.is_dir() else digest_of(path)
     except (OSError, NotReadable):
         return ""

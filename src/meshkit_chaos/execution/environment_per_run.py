@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -26,19 +26,23 @@ from meshkit_chaos.environments.command_allowlist import (
 )
 from meshkit_chaos.environments.kinds.driver import (
     EnvironmentRequest,
+    StandingEnvironment,
     load_driver,
     require_complete_plugin,
     require_supported_faults,
 )
 from meshkit_chaos.environments.member_log_collection import LOGS
+from meshkit_chaos.environments.persistent_registry import remove_run_state, run_state_folder
 from meshkit_chaos.environments.protocol import Environment, asked_from
-from meshkit_chaos.environments.secret_resolution_and_redaction import NULL_REDACTOR, Redactor, Secrets
+from meshkit_chaos.environments.saved_credentials import save_credentials
+from meshkit_chaos.environments.secret_resolution import Secrets, build_redactor, learn_scenarios
 from meshkit_chaos.environments.shared_template_variables import platform_name, with_variables
 from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.prometheus_grafana_setup import build_grafana_annotator, build_metrics_connection
 from meshkit_chaos.execution.report_file_writer import preload_report_template
+from meshkit_chaos.logs import add_redactor
 from meshkit_chaos.metric_collection.grafana_annotations import Annotator
 from meshkit_chaos.metric_collection.machine_load import LocalMachine, MachineSource
 from meshkit_chaos.metric_collection.overlapping_pods import HasOverlappingPods
@@ -46,7 +50,9 @@ from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
 from meshkit_chaos.network.member_http_clients import require_usable_certificates
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
 from meshkit_chaos.plan.upgrade_steps import has_upgrade
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run.child_process_execution import run_in_process
+from meshkit_chaos.run.rollback_after_crash import touched_nothing
 from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
 from meshkit_chaos.run.state_machine_event_loop import CollectLogs
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
@@ -105,6 +111,21 @@ class RunObservers:
         run_in_process(
             work, run.folder, readers=self.readers, on_second_signal=self.on_second_signal, meanwhile=preload_report_template
         )
+
+
+def hide_secrets(run_target: RunTarget, scenarios: Iterable[Scenario]) -> None:
+    """Keep the secrets of an environment and of its scenarios out of all later messages and runs."""
+    learn_scenarios(run_target.redactor, run_target.description, scenarios)
+    add_redactor(run_target.redactor.text)
+
+
+def prepare_redactor(environment: StandingEnvironment, plan: Plan, state: Path, *, known: Redactor) -> Redactor:
+    """Return the redactor that a run shares with its environment, and save its credentials in the directory ``state``."""
+    redactor = environment.secrets.redactor
+    redactor.include(known)
+    learn_scenarios(redactor, plan.environment, [plan.scenario])
+    save_credentials(state, redactor)
+    return redactor
 
 
 def compute_environment_class(description: EnvironmentDescription) -> str:
@@ -236,7 +257,7 @@ class DeployedRunTarget:
         self._support_checked = False
         self._allowed_commands: Allowlist = NO_COMMANDS
         require_usable_certificates(description.tls, Path(description.path).parent)
-        secrets = Secrets.from_description(description)
+        secrets = Secrets.from_description(self.description)
         secrets.require_all()
         self.redactor = secrets.redactor
 
@@ -262,7 +283,12 @@ class DeployedRunTarget:
         require_supported_faults(plan)
         if self.check_sources is not None:
             self.check_sources()
-        self._observers.run_in_process(partial(self._deploy_and_run, self._description_for(plan), plan, run), run)
+        work = partial(self._deploy_and_run, self._description_for(plan), plan, run, state := run_state_folder(run.run))
+        try:
+            self._observers.run_in_process(work, run)
+        finally:
+            if not run.folder.exists() or touched_nothing(run.folder):
+                remove_run_state(state, run.run)
 
     def _description_for(self, plan: Plan) -> EnvironmentDescription:
         """Return the environment to deploy. The last release is looked up once, and only if a scenario upgrades from it."""
@@ -276,13 +302,13 @@ class DeployedRunTarget:
             raise self._with_release
         return self._with_release
 
-    def _deploy_and_run(self, description: EnvironmentDescription, plan: Plan, run: ScheduledRun) -> None:
-        """Deploy the environment, execute one run on it, and tear it down."""
+    def _deploy_and_run(self, description: EnvironmentDescription, plan: Plan, run: ScheduledRun, state: Path) -> None:
+        """Deploy the environment with its state in ``state``, execute one run on it, and tear it down."""
         driver, clock = load_driver(self.description), SystemClock()
         request = _build_environment_request(
             description, run, variables=self._variables, allowed_commands=self._allowed_commands
         )
-        environment = driver.prepare_deployment(replace(request, plan=plan))
+        environment = driver.prepare_deployment(replace(request, plan=plan, folder=state))
         run_request = build_run_request(
             plan,
             environment,
@@ -290,10 +316,10 @@ class DeployedRunTarget:
             run,
             deployed=True,
             environment_id=self.description.name,
-            environment_folder="environment",
+            environment_folder=str(state),
             collect_logs=lambda: driver.collect_logs(environment, run.folder / LOGS),
             check_deployed=self.check_sources,
-            redactor=self.redactor,
+            redactor=prepare_redactor(environment, plan, state, known=self.redactor),
         )
         asyncio.run(run_and_close(run_request, clock))
 
@@ -331,7 +357,7 @@ class SimulatedRunTarget:
         self.capabilities = capabilities_of(description)
         self._variables = variables
         self._observers = observers
-        self.redactor = NULL_REDACTOR  # a simulated environment has no secrets
+        self.redactor = build_redactor(self.description)  # a simulation reads no declared secrets
 
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
         """Raise CannotRun if a scenario uses commands. A simulation runs none, so a probe that needs one would always fail."""
@@ -355,6 +381,7 @@ class SimulatedRunTarget:
             deployed=True,
             environment_id=self.description.name,
             environment_folder="environment",
+            redactor=self.redactor,
         )
         run_in_virtual_time(loop, run_and_close(replace(run_request, readers=self._observers.readers), clock))
 

@@ -14,7 +14,7 @@ from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
 from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
 from meshkit_chaos.environments.persistent_registry import list_environment_ids, state_root
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import is_held, load_open_run, load_owned_state, load_quarantine
 from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.errors import CannotRun, ChaosError

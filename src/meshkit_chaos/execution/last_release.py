@@ -204,7 +204,11 @@ def _hash_binaries(description: EnvironmentDescription) -> dict[str, str]:
         if not path.exists():
             hint = f"build it with `meshkit-chaos native build --env {description.path} --allow-commands`"
             raise CannotRun(f"the new version's binary {name} is missing at {path}", hint=hint)
-        digests[name] = hash_content(list_build(path, is_source=not binary.build)) if path.is_dir() else digest_of(path)
+        digests[name] = (
+            hash_content(list_build(path, is_source=not binary.build, include=binary.include or ()))
+            if path.is_dir()
+            else digest_of(path)
+        )
     return digests
 
 

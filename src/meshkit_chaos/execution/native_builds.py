@@ -17,6 +17,7 @@ from meshkit_chaos.git import git_output
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.build_report import BuildReport
+from meshkit_chaos.redaction.settings import unmask
 from meshkit_chaos.scenario.binary_references import programs_in_binary
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
@@ -71,6 +72,7 @@ def _run_builds(
 ) -> BuildReport:
     """Build the binaries one after another and return the report. A signal kills the current build and raises CannotRun."""
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.environments.secret_resolution import Secrets  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.shared_template_variables import merged_vars  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.template_substitution import render  # noqa: PLC0415  # start-up time
     from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform  # noqa: PLC0415  # start-up time
@@ -78,12 +80,15 @@ def _run_builds(
     from meshkit_chaos.native_binaries.build_report import BuildReport  # noqa: PLC0415  # start-up time
 
     values = {f"var.{name}": text for name, text in merged_vars(description, variables).items()}
-    context = BuildContext(base=Path(description.path).parent, logs=out, seen=os.environ, clock=SystemClock())
+    redactor = Secrets.from_description(description).redactor
+    context = BuildContext(
+        base=Path(description.path).parent, logs=out, seen=os.environ, clock=SystemClock(), redactor=redactor
+    )
     results = []
     old_handlers = {number: signal.signal(number, signal.default_int_handler) for number in (signal.SIGTERM, signal.SIGHUP)}
     try:
         for binary in binaries:
-            logger.info(f"{binary.name}: {' '.join(binary.build) or 'nothing to build'}")
+            logger.info(f"{binary.name}: {' '.join(redactor.settings(binary).build) or 'nothing to build'}")
             programs = programs_in_binary(structs.replace(description, vars=description.vars | variables), binary.name)
             results.append(build(binary, path=render(binary.path, values), context=context, programs=programs))
     except KeyboardInterrupt:
@@ -149,7 +154,7 @@ def pin_built_binaries(description: EnvironmentDescription, built: Path | None) 
         raise CannotRun(f"{built} has no binary {missing[0]!r} of environment {description.name}", hint=hint)
     commands = {one.name: one.command for one in report.binaries}
     for name, binary in description.binaries.items():
-        if binary.build and commands[name] != binary.build and report.environment != description.name:
+        if binary.build and unmask(commands[name], binary.build) != binary.build and report.environment != description.name:
             raise CannotRun(
                 f"{built} is a build of {report.environment}, but {description.name} builds {name} with another command",
                 hint=f"run `meshkit-chaos native build --env {description.path}`",

@@ -107,7 +107,7 @@ def find_outdated_binaries(
         running = {one.binaries[name].digest for one in copies if name in one.binaries}
         if binary is None or (skip_tracked and running == {facts.digest} and _is_tracked(path)):
             continue
-        if running - {read_digest(path, is_source=not binary.build)}:
+        if running - {read_digest(path, is_source=not binary.build, include=binary.include or ())}:
             yield os.path.relpath(path)
 
 

@@ -35,7 +35,7 @@ from meshkit_chaos.execution.environment_ids import (
     lock_registry,
     registered_system,
 )
-from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_request, grant_commands
+from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_request, grant_commands, prepare_redactor
 from meshkit_chaos.logs import logger
 from meshkit_chaos.network.member_http_clients import require_usable_certificates
 from meshkit_chaos.plan import Plan
@@ -159,6 +159,7 @@ class PersistentRunTarget:
         """
         clock = SystemClock()
         environment.allow(self._allowed_commands)
+        redactor = prepare_redactor(environment, plan, self._folder, known=self.redactor)
         marker = OpenRun(run=str(run.folder.absolute()), id=run.run)
         env_state.save_open_run(self._folder, marker)
         request = build_run_request(
@@ -169,7 +170,7 @@ class PersistentRunTarget:
             deployed=False,
             environment_id=self._id,
             environment_folder=str(self._folder),
-            redactor=self.redactor,
+            redactor=redactor,
             leases=(self._lease,),
             follow_up=self._watchdog_cleanup,
         )

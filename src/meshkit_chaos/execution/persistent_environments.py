@@ -14,7 +14,7 @@ from meshkit_chaos.environments.command_allowlist import environment_commands
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, StandingEnvironment, load_driver
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import hold_lease, load_open_run, load_quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.deployment_origin import save_origin

@@ -12,9 +12,9 @@ from pathlib import Path
 from meshkit_chaos.campaign.result_loader import Results, read_results, require_fault_plugins
 from meshkit_chaos.campaign.scenario_loop import VERDICT, write_derived, write_verdict
 from meshkit_chaos.environments.member_log_collection import LOGS
-from meshkit_chaos.environments.secret_resolution_and_redaction import NULL_REDACTOR, Redactor
 from meshkit_chaos.exit_status import defer_internal_error
 from meshkit_chaos.logs import logger
+from meshkit_chaos.redaction.redactor import NO_SECRETS, DeclaredSecrets
 from meshkit_chaos.report.console import format_verdict_table
 from meshkit_chaos.report.junit import junit_xml
 from meshkit_chaos.report.markdown_summary import render_summary
@@ -66,16 +66,16 @@ def preload_report_template() -> None:
 
 
 def write_reports(
-    out: Path, results: Results, *, recover_command: str, redactor: Redactor = NULL_REDACTOR
+    out: Path, results: Results, *, recover_command: str, secrets: DeclaredSecrets = NO_SECRETS
 ) -> list[tuple[str, str]]:
     """Write all reports into ``out``, and return the name and path of each. A report that fails is logged and skipped.
 
-    ``redactor`` keeps a secret that leaked into a record out of the reports.
+    A value of ``secrets`` that leaked into a record is kept out of the reports.
     """
     written = []
     for name, render in build_report_renderers(results, recover_command=recover_command).items():
         try:
-            write_derived(out / name, redactor.data(render(), keep_numbers=True))
+            write_derived(out / name, secrets.data(render(), keep_numbers=True))
         except OSError as error:
             logger.warning(
                 f"{out / name} could not be written: {error.strerror}; run `meshkit-chaos report {out}` to write it again"
@@ -121,11 +121,11 @@ class ReportedResults:
         )
 
 
-def report_results(out: Path, *, redactor: Redactor = NULL_REDACTOR) -> ReportedResults:
+def report_results(out: Path, *, secrets: DeclaredSecrets = NO_SECRETS) -> ReportedResults:
     """Evaluate the journals in a results directory, and write its reports."""
     results = read_results(out)
     require_fault_plugins(results.records)
-    reports = write_reports(out, results, recover_command=_format_recover_command(out), redactor=redactor)
+    reports = write_reports(out, results, recover_command=_format_recover_command(out), secrets=secrets)
     return ReportedResults(out=out, results=results, reports=reports)
 
 

@@ -39,6 +39,7 @@ from meshkit_chaos.execution.environment_per_run import (
     RunTarget,
     SimulatedRunTarget,
     compute_environment_class,
+    hide_secrets,
 )
 from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
 from meshkit_chaos.execution.outdated_deployment import as_in_this_checkout, has_known_copies, mark_if_outdated
@@ -52,9 +53,10 @@ from meshkit_chaos.git import directory_in_repository
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
-from meshkit_chaos.logs import add_redactor, logger
+from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import fault_steps, seed_of_night
 from meshkit_chaos.plan.cordon_permission import require_cordon_permission
+from meshkit_chaos.redaction.credentials import mask_positions
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -167,8 +169,9 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                 chosen = options.shard.part(chosen) if options.shard else chosen
                 require_cordon_permission(chosen, allowed=target.allow_cordon)
                 run_target.authorize_commands(chosen, allow=target.allow_commands)
-                redact_text = run_target.redactor.text
-                add_redactor(redact_text)
+                hide_secrets(run_target, scenarios.scenarios)
+                redactor = run_target.redactor
+                recorded = replace(target, variables=redactor.variables(target.variables))
                 signals = until_reported.enter_context(latch_signals())
                 shard = (f"shard:{options.shard}",) if options.shard else ()
                 commit = options.subject.get("commit", "")
@@ -182,9 +185,9 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                         listener=progress,
                     ),
                     scenarios=apply_run_options(chosen, repeat=options.repeat, spread=options.spread, moment=options.moment),
-                    subject={key: redact_text(value) for key, value in options.subject.items()},
+                    subject={key: mask_positions(redactor.declared.text(value)) for key, value in options.subject.items()},
                     selection=(*options.selection, *(f"tag:{tag}" for tag in options.tags), *shard),
-                    options=tuple(map(redact_text, target.to_arguments())),
+                    options=tuple(map(redactor.declared.text, recorded.to_arguments())),
                     built_from=portable_path(run_target.description.path) if target.built else "",
                     ci_run=ci_run_url(os.environ),
                     environment_file=portable_path(run_target.description.path),
@@ -197,7 +200,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     stop_reason=signals.stop_reason,
                 )
                 execute_campaign(_with_checkout_state(campaign, run_target, commit, built=target.built))
-        yield report_results(campaign.out, redactor=run_target.redactor)
+        yield report_results(campaign.out, secrets=run_target.redactor.declared)
 
 
 def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str, *, built: Path | None) -> Campaign:

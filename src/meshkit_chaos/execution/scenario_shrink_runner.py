@@ -13,9 +13,10 @@ from meshkit_chaos.campaign.scenario_shrinker import ShrinkConfig, ShrinkOutcome
 from meshkit_chaos.campaign.shrink_attempt_runner import ShrinkAttempts
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.execution.environment_per_run import RunTarget
+from meshkit_chaos.execution.recorded_credentials import restore_scenario, restore_variables
 from meshkit_chaos.execution.run_command_orchestration import hold_environment_lease
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
-from meshkit_chaos.logs import add_redactor, logger
+from meshkit_chaos.logs import logger
 from meshkit_chaos.plan.cordon_permission import require_cordon_permission
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -31,11 +32,8 @@ class FailedRun:
 
     folder: Path
     started: ev.RunStarted
+    scenario: Scenario
     objective: str
-
-    @property
-    def scenario(self) -> Scenario:
-        return self.started.plan.scenario
 
     @property
     def seed(self) -> int:
@@ -66,13 +64,16 @@ def shrink_run(
     failed: FailedRun, options: ShrinkOptions, *, stopped: Callable[[], str]
 ) -> tuple[ShrinkOutcome, ShrinkAttempts]:
     """Search for the smallest scenario that still fails. The search ends early once ``stopped`` returns a reason."""
-    variables = {**_get_recorded_variables(failed.started), **options.variables}
+    from meshkit_chaos.execution.environment_per_run import hide_secrets  # noqa: PLC0415  # start-up time
+
+    recorded = failed.started.plan.environment
+    variables = restore_variables(recorded, options.variables) if failed.started.deployed else options.variables
     _prepare_output_directory(options.out, failed, resume=options.resume)
     with (
         closing(_open_target(options.out / FAILING_SCENARIO_FILE, options.environment, variables, options)) as run_target,
         hold_environment_lease(run_target, options.history, None, wait=Duration(0)) as lease,
     ):
-        add_redactor(run_target.redactor.text)
+        hide_secrets(run_target, [failed.scenario])
         scenario = _restrict_to_objective(failed, run_target.description)
         require_cordon_permission([scenario], allowed=options.allow_cordon)
         run_target.authorize_commands([scenario], allow=options.allow_commands)
@@ -119,7 +120,8 @@ def read_failed_run(run_dir: Path, objective: str | None) -> FailedRun:
         )
     if objective is not None and objective not in missed:
         raise UsageError(f"the run did not miss the objective {objective!r}", hint=f"it missed: {', '.join(missed)}")
-    return FailedRun(folder=run_dir, started=record.started, objective=objective or missed[0])
+    scenario = restore_scenario(record.started.plan.scenario, run_dir)
+    return FailedRun(folder=run_dir, started=record.started, scenario=scenario, objective=objective or missed[0])
 
 
 def _list_missed_objectives(verdict: Verdict) -> list[str]:
@@ -146,12 +148,6 @@ def _prepare_output_directory(out: Path, failed: FailedRun, *, resume: bool) -> 
         (out / FAILING_SCENARIO_FILE).write_text(scenario_to_yaml(failed.scenario, environment=None), encoding="utf-8")
     except OSError as error:
         raise UsageError(f"{out} cannot be written: {error.strerror}", hint="choose another directory with --out") from error
-
-
-def _get_recorded_variables(started: ev.RunStarted) -> dict[str, str]:
-    """Return the ``--var`` values of the recorded run if it deployed its own environment, and otherwise nothing."""
-    environment = started.plan.environment
-    return {name: environment.vars[name] for name in environment.given} if started.deployed else {}
 
 
 def find_recorded_environment(started: ev.RunStarted) -> str:

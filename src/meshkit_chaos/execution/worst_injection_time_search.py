@@ -12,7 +12,7 @@ from msgspec import structs
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.environment_per_run import RunTarget
+from meshkit_chaos.execution.environment_per_run import RunTarget, hide_secrets
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
 from meshkit_chaos.execution.report_file_writer import ReportedResults, report_results
 from meshkit_chaos.execution.run_command_orchestration import (
@@ -24,7 +24,7 @@ from meshkit_chaos.execution.run_command_orchestration import (
     new_campaign,
 )
 from meshkit_chaos.execution.run_progress_output import live_progress
-from meshkit_chaos.logs import add_redactor, logger
+from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import fault_steps
 from meshkit_chaos.plan.cordon_permission import require_cordon_permission
 from meshkit_chaos.run.signals import latch_signals
@@ -48,7 +48,7 @@ def search_worst_offset(
                 scenario = _prepare_scenario(scenarios.scenarios, name, spread, search.runs)
                 require_cordon_permission([scenario], allowed=target.allow_cordon)
                 run_target.authorize_commands([scenario], allow=target.allow_commands)
-                add_redactor(run_target.redactor.text)
+                hide_secrets(run_target, scenarios.scenarios)
                 _warn_if_already_running(run_target)
                 campaign = replace(
                     new_campaign(
@@ -60,7 +60,7 @@ def search_worst_offset(
                     stop_reason=until_reported.enter_context(latch_signals()).stop_reason,
                 )
                 execute_campaign(campaign)
-        yield report_results(campaign.out, redactor=run_target.redactor)
+        yield report_results(campaign.out, secrets=run_target.redactor.declared)
 
 
 def _prepare_scenario(scenarios: Sequence[Scenario], name: str, spread: Duration, max_runs: int) -> Scenario:

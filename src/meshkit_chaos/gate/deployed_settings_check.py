@@ -31,6 +31,8 @@ from meshkit_chaos.gate.scenario_selection import has_verdict
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.project.settings import PROJECT_FILE
+from meshkit_chaos.redaction.redactor import Redactor
+from meshkit_chaos.redaction.settings import has_masks, unmask
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 from meshkit_chaos.text_formatting import format_list
@@ -235,8 +237,11 @@ class _SettingsComparison:
     def describe_differences(self) -> Iterator[str]:
         """Describe each variable and setting in which the run differs from the build's environment file."""
         for name in self.ran.given:
-            if self.own.vars.get(name, self.ran.vars[name]) != self.ran.vars[name]:
-                yield f"--var {name}={self.ran.vars[name]}, but the build's {self.own.path} has {self.own.vars[name]!r}"
+            if has_masks(self.ran.vars[name]):
+                yield f"--var {name}, whose value is redacted"
+            elif self.own.vars.get(name, self.ran.vars[name]) != self.ran.vars[name]:
+                default = Redactor(names=self.own.redact or {}).settings(self.own).vars[name]
+                yield f"--var {name}={self.ran.vars[name]}, but the build's {self.own.path} has {default!r}"
         if self.changed:
             yield f"settings that are not in the build's {self.own.path}: {format_list(self.changed)}"
 
@@ -265,6 +270,9 @@ def _compare_settings(
         )
     if own is None:
         return None
+    if ran.digest != own.digest and has_masks(ran):  # the files may differ only in a masked value
+        used = next((one for _, one in sources.versions(own.path) if one.digest == ran.digest), None)
+        ran = structs.replace(known := unmask(ran, used), vars=known.vars | {name: ran.vars[name] for name in ran.given})
     required = [one for one in evidence.files.defined if one.built_environment == own.path]
     return _SettingsComparison(ran, own, tuple(required or (sources.with_env_option(one, own.path) for one in defined)))
 

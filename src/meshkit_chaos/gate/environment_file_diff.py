@@ -15,6 +15,7 @@ from msgspec import structs
 
 from meshkit_chaos.gate.scenario_strictness import STRICTNESS_RULES
 from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.redaction.settings import comparable
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.text_formatting import format_list
 
@@ -43,7 +44,7 @@ def changed_settings(own: EnvironmentDescription, other: EnvironmentDescription)
 
     Additional members and variables do not count, and neither do the names of ports.
     """
-    own, other = _ignoring_port_names(own, other)
+    own, other = _ignoring_port_names(*comparable(own, other))
     changed = [key for key in ("command", "env", "files") if _member_values(own, key) - _member_values(other, key)]
     changed += (key for key in ("env", "simulated") if getattr(own, key) != getattr(other, key))
     for key in ("vars", "joined", "binaries"):
@@ -108,7 +109,7 @@ def _only_adds_settings(own: EnvironmentDescription, other: EnvironmentDescripti
             found |= {(name, line) for name, text in member.files.items() for line in text.splitlines()}
         return found
 
-    own, other = _ignoring_port_names(own, other)
+    own, other = _ignoring_port_names(*comparable(own, other))
     return {"command", "env", "files"}.issuperset(changed_settings(own, other)) and settings(own) <= settings(other)
 
 

@@ -25,6 +25,7 @@ from meshkit_chaos.gate.untimed_failures import without_misleading_times
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.input_files import OVERRIDES
+from meshkit_chaos.redaction.settings import comparable
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 
@@ -170,7 +171,8 @@ def _has_same_environment(failed: PastScenario, own: PastScenario, sources: Scen
     first, second = (_recorded_environment(sources.recorded, one) for one in (failed, own))
     if first is None or second is None:
         return False
-    return system_settings(first) == system_settings(second)
+    failed_in, own_in = comparable(first, second)
+    return system_settings(failed_in) == system_settings(own_in)
 
 
 def _has_same_settings(failed: PastScenario, own: PastScenario, sources: ScenarioSources) -> bool:

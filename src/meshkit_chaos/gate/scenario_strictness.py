@@ -8,11 +8,13 @@ cannot be ordered, such as two queries or two faults, any change counts, so that
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from msgspec import UNSET, Struct, structs
 
 from meshkit_chaos.faults import CATALOGUE, ParameterValue
+from meshkit_chaos.redaction.redactor import Redactor
+from meshkit_chaos.redaction.settings import comparable
 from meshkit_chaos.scenario import model as m
 from meshkit_chaos.scenario.environment_file_model import (
     ClientDescription,
@@ -24,6 +26,8 @@ from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 from meshkit_chaos.slo.probe import ActiveCheck, Probe
 from meshkit_chaos.slo.workload import Workload
 from meshkit_chaos.text_formatting import format_duration
+
+T = TypeVar("T", m.Scenario, EnvironmentDescription)
 
 _LIMITED: Final = ("recovery", "loss")
 """The measurements for which an objective's ``within`` is an upper limit."""
@@ -61,6 +65,7 @@ StrictnessRule = Callable[[Any, Any], str]
 
 def find_relaxations(required: m.Scenario, actual: m.Scenario) -> tuple[Relaxation, ...]:
     """Return every way in which ``actual`` is less strict than ``required``. Empty if it is at least as strict."""
+    required, actual = _without_credentials(required, actual)
     found = [
         Relaxation(sentence=f"{one.id}, within: {change}", objective=one.id, limit=one.within.ns if one.within else None)
         for one, other in _pair_by_key(required.objectives, actual.objectives, "id")
@@ -80,7 +85,14 @@ def find_environment_relaxations(required: EnvironmentDescription, actual: Envir
 
     Role checks, metric sources and the way faults are injected affect a verdict as much as the scenario does.
     """
+    required, actual = _without_credentials(required, actual)
     return tuple(Relaxation(sentence=change) for change in _compare_fields(required, actual, "environment"))
+
+
+def _without_credentials(required: T, actual: T) -> tuple[T, T]:
+    """Return two definitions with their credentials masked alike, because a description of a change may quote them."""
+    names = getattr(required, "redact", None) or {}
+    return Redactor(names=names).settings(comparable(required, actual))
 
 
 def has_gentler_steps(scenario: m.Scenario, *, than: m.Scenario, ran_in: EnvironmentDescription | None = None) -> bool:
@@ -432,7 +444,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
     m.RevertStep: {"id": _ignore_change, "revert": _any_change},
     m.ParallelStep: {"id": _ignore_change, "branches": _compare_parallel_branches},
     EnvironmentDescription: {
-        **dict.fromkeys(("path", "digest", "name", "logs", "lease", "given"), _ignore_change),
+        **dict.fromkeys(("path", "digest", "name", "logs", "lease", "given", "redact"), _ignore_change),
         **dict.fromkeys(("vars", "joined", "env", "secrets", "binaries", "simulated", "tls"), _ignore_change),  # under test
         **dict.fromkeys(("ready", "stop_within", "lever_timeout"), _ignore_change),  # no verdict without them
         **dict.fromkeys(("network", "clock", "disk", "certificates"), _ignore_change),

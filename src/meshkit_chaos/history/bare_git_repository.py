@@ -20,8 +20,8 @@ from meshkit_chaos.git import (
     config_in_variables,
     config_variables,
     safe_directory_hint,
-    without_password,
 )
+from meshkit_chaos.redaction.credentials import without_password
 
 _TIMEOUT_S: Final = 600
 _AUTHENTICATION: Final = r"^(http\.|credential\.|url\.|core\.sshcommand$)"

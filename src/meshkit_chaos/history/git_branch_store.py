@@ -15,9 +15,9 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.git import without_password
 from meshkit_chaos.history.bare_git_repository import BareRepository, resolve_remote
 from meshkit_chaos.history.file_store import BATCH_BYTES, FileOrProblem, check_file_size, is_safe_name, require_content
+from meshkit_chaos.redaction.credentials import without_password
 
 SCHEME: Final = "git:"
 DEFAULT_BRANCH: Final = "chaos-history"

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterable, Mapping
 
 from msgspec import structs
 
 from meshkit_chaos.history.data_model import RunContext
+from meshkit_chaos.redaction.credentials import format_command
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 _BUILD_DIRECTORY = "native-build"
@@ -20,9 +20,9 @@ def format_run_command(scenario: str, context: RunContext, extra: Iterable[str] 
     """
     words = ["meshkit-chaos", "run", *filter(None, [scenario]), *context.options, *extra]
     if not context.built_from:
-        return shlex.join(words)
+        return format_command(words)
     build = ["meshkit-chaos", "native", "build", "--env", context.built_from, "--out", _BUILD_DIRECTORY, "--allow-commands"]
-    return f"{shlex.join(build)} && {shlex.join([*words, '--built', _BUILD_DIRECTORY])}"
+    return f"{format_command(build)} && {format_command([*words, '--built', _BUILD_DIRECTORY])}"
 
 
 def with_environment_file(context: RunContext, deployed: EnvironmentDescription | None) -> RunContext:

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.git import without_password
 from meshkit_chaos.history import git_branch_store, s3_store
 from meshkit_chaos.history.file_store import FileStore, FolderStore, Store
 from meshkit_chaos.history.git_branch_store import GitBranchStore
@@ -39,6 +38,7 @@ from meshkit_chaos.history.project_registry import (
 )
 from meshkit_chaos.history.s3_store import BucketStore
 from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory, open_read_only
+from meshkit_chaos.redaction.credentials import without_password
 
 if TYPE_CHECKING:
     from meshkit_chaos.history.result_import_and_storage import History

@@ -33,6 +33,7 @@ from meshkit_chaos.judge.run_validity_checks import (
 from meshkit_chaos.judge.tcp_probe_false_passes import discount_connect_only_probes
 from meshkit_chaos.judge.unevaluated_outage_hint import account_for_unevaluated_outages
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, FindingAbout, Verdict, worst_verdict
+from meshkit_chaos.redaction.settings import comparable
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, without_later_recovery
 from meshkit_chaos.run_journal.tested_build import members_under_test
@@ -122,6 +123,7 @@ def not_run_verdict(
 
 def differs_for_evaluation(scenario: Scenario, recorded: Scenario) -> bool:
     """Return whether a scenario differs from the recorded one in any part that affects the verdict."""
+    scenario, recorded = comparable(scenario, recorded)
     return any(
         getattr(scenario, part) != getattr(recorded, part)
         for part in ("id", "objectives", "indicators", "steady_state", "rollback", "workloads")
@@ -169,7 +171,7 @@ def _collect_findings(record: Record, scenario: Scenario) -> Iterator[Finding]:
 
 def _judge_changed_probes(record: Record, scenario: Scenario) -> Iterator[Finding]:
     """Yield an inconclusive finding for each probe or workload that a what-if changes, because only its answers are stored."""
-    recorded = record.started.plan.scenario if record.started else scenario
+    scenario, recorded = comparable(scenario, record.started.plan.scenario if record.started else scenario)
     checks = {one.name: one.probe.check for one in recorded.indicators if one.probe}
     workloads = {one.name: one for one in recorded.workloads}
     changed = [

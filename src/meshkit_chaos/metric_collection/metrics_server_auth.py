@@ -18,8 +18,8 @@ import httpx2
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.metric_collection.proxy_aware_http_client import create_outgoing_client
 from meshkit_chaos.network.member_http_clients import tls_context
+from meshkit_chaos.redaction.encodings import secret_forms
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef, ServerAccess
-from meshkit_chaos.secret_encodings import secret_forms
 from meshkit_chaos.secret_variables import read_secret_variable
 from meshkit_chaos.text_files import single_value
 

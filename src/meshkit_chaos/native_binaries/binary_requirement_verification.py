@@ -89,13 +89,18 @@ def verify(path: Path, *, sbom: Path | None = None) -> BinaryFacts:
 
 
 def verify_directory(
-    root: Path, *, programs: Sequence[str], is_source: bool = False, without: Collection[Path] = ()
+    root: Path,
+    *,
+    programs: Sequence[str],
+    is_source: bool = False,
+    include: Collection[str] = (),
+    without: Collection[Path] = (),
 ) -> tuple[BinaryFacts, ...]:
     """Return the facts about a directory build, once for each of the ``programs`` in it, or else once. Raises NotReadable."""
     if "" in programs:
         raise NotReadable(f"{root} is a directory, so the command must name a program in it: ${{binary.NAME}}/PROGRAM")
     try:
-        entries = list_build(root, is_source=is_source, without=without)
+        entries = list_build(root, is_source=is_source, include=include, without=without)
         digest = hash_content(entries)
     except OSError as error:
         raise NotReadable(f"{error.filename or root} cannot be used: {error.strerror}", hint="check the path") from error

@@ -12,11 +12,12 @@ import os
 import re
 import signal
 import subprocess
+import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import IO, Final
 
-from msgspec import Struct, structs
+from msgspec import Struct, field, structs
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.native_binaries.binary_requirement_verification import (
@@ -29,6 +30,7 @@ from meshkit_chaos.native_binaries.binary_requirement_verification import (
 )
 from meshkit_chaos.native_binaries.build_report import BuiltBinary
 from meshkit_chaos.process_groups import killed_with_this_process
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription
 
@@ -47,6 +49,7 @@ INHERITED_VARIABLES: Final = (
     "LDFLAGS",
 )
 INHERITED_PREFIXES: Final = ("DOTNET_", "NUGET_PACKAGES", "CARGO_", "RUSTUP_", "RUSTFLAGS", "GO", "CGO_", "SOURCE_DATE_EPOCH")
+_CHUNK_BYTES: Final = 8 * 1024 * 1024
 _MAX_LINE_BYTES: Final = 64 * 1024
 _MAX_FORBIDDEN_BYTES: Final = 4096
 _COLOUR: Final = re.compile(rb"\x1b\[[0-9;:]*[A-Za-z]")
@@ -65,6 +68,7 @@ class BuildContext(Struct, frozen=True, kw_only=True):
     logs: Path
     seen: Mapping[str, str]
     clock: Clock
+    redactor: Redactor = field(default_factory=Redactor)
 
 
 def build(binary: BinaryDescription, *, path: str, context: BuildContext, programs: Sequence[str] = ()) -> BuiltBinary:
@@ -81,7 +85,9 @@ def build(binary: BinaryDescription, *, path: str, context: BuildContext, progra
     facts: BinaryFacts | None = None
     try:
         if file.is_dir():
-            found = verify_directory(file, programs=programs, is_source=not binary.build, without=[context.logs])
+            found = verify_directory(
+                file, programs=programs, is_source=not binary.build, include=binary.include or (), without=[context.logs]
+            )
         else:
             found = (verify(file),)
         facts = structs.replace(found[0], sbom=digest_of(context.base / binary.sbom) if binary.sbom else "")
@@ -93,7 +99,7 @@ def build(binary: BinaryDescription, *, path: str, context: BuildContext, progra
         name=binary.name,
         ok=facts is not None and not problems,
         problems=tuple(problems),
-        command=binary.build,
+        command=context.redactor.settings(binary).build,
         seconds=round(seconds, 3) if binary.build else 0.0,
         log=log.name if binary.build else "",
         unchanged=bool(binary.build and before and facts is not None and before == facts.digest),
@@ -112,37 +118,43 @@ def _digest_if_readable(file: Path) -> str:
 def _run_build(binary: BinaryDescription, context: BuildContext, log: Path) -> Iterator[str]:
     """Run the build command with its output in ``log``, and yield each problem, including forbidden output."""
     log.parent.mkdir(parents=True, exist_ok=True)
-    with log.open("wb+") as file:
-        yield from _run_command(binary, context, file)
-        yield from _find_forbidden_output(binary.forbid_output, file)
+    context.redactor.learn(({"env": build_variables(context.seen, ())}, binary))
+    with log.open("wb+") as redacted, tempfile.TemporaryFile() as output:  # not even a killed build leaves a secret in the log
+        try:
+            failure = _run_command(binary, context, output)
+        except OSError as error:
+            yield f"the build cannot be run ({binary.build[0]}): {error.strerror}"
+            return
+        finally:
+            output.seek(0)
+            while lines := output.readlines(_CHUNK_BYTES):
+                redacted.write(context.redactor.data(b"".join(lines)))
+        if failure:
+            yield f"{failure}; {_describe_last_output(redacted)}"
+        yield from _find_forbidden_output(binary.forbid_output, output, context.redactor)
 
 
-def _run_command(binary: BinaryDescription, context: BuildContext, file: IO[bytes]) -> Iterator[str]:
-    """Run the build command with its output in ``file``, and yield a message if it cannot start, fails or times out."""
-    try:
-        child = subprocess.Popen(
-            binary.build,
-            env=build_variables(context.seen, binary.pass_on),
-            cwd=context.base / binary.folder,
-            stdin=subprocess.DEVNULL,
-            stdout=file,
-            stderr=subprocess.STDOUT,
-            start_new_session=True,
-        )
-    except OSError as error:
-        yield f"the build cannot be run ({binary.build[0]}): {error.strerror}"
-        return
+def _run_command(binary: BinaryDescription, context: BuildContext, file: IO[bytes]) -> str:
+    """Run the build command with its output in ``file``. Return how it failed, or "". Raises OSError if it cannot start."""
+    child = subprocess.Popen(
+        binary.build,
+        env=build_variables(context.seen, binary.pass_on),
+        cwd=context.base / binary.folder,
+        stdin=subprocess.DEVNULL,
+        stdout=file,
+        stderr=subprocess.STDOUT,
+        start_new_session=True,
+    )
     try:
         with killed_with_this_process(child.pid):
             status = child.wait(timeout=binary.timeout.seconds)
     except subprocess.TimeoutExpired:
-        yield f"the build did not finish within {binary.timeout} and was killed; {_describe_last_output(file)}"
-        return
+        return f"the build did not finish within {binary.timeout} and was killed"
     finally:
         _kill_process_group(child)
-    if status:
-        how = f"exited with code {status}" if status > 0 else f"was killed by signal {-status}"
-        yield f"the build {how}; {_describe_last_output(file)}"
+    if not status:
+        return ""
+    return f"the build exited with code {status}" if status > 0 else f"the build was killed by signal {-status}"
 
 
 def _kill_process_group(child: subprocess.Popen[bytes]) -> None:
@@ -168,7 +180,7 @@ def _describe_last_output(file: IO[bytes]) -> str:
     return f"last output: {tail}" if tail else "it printed nothing"
 
 
-def _find_forbidden_output(texts: tuple[str, ...], file: IO[bytes]) -> Iterator[str]:
+def _find_forbidden_output(texts: tuple[str, ...], file: IO[bytes], redactor: Redactor) -> Iterator[str]:
     """Yield a message for the first few log lines that contain a forbidden text, ignoring colour codes."""
     needles = [text.encode() for text in texts]
     found = 0
@@ -180,6 +192,7 @@ def _find_forbidden_output(texts: tuple[str, ...], file: IO[bytes]) -> Iterator[
         if any(text in line for text in needles):
             found, rest = found + 1, b""
             if found <= _MAX_REPORTED:
-                yield f"the build's output contains forbidden text: {line.decode(errors='replace').strip()[:300]}"
+                shown = redactor.data(line).decode(errors="replace").strip()[:300]
+                yield f"the build's output contains forbidden text: {shown}"
     if found > _MAX_REPORTED:
         yield f"and {found - _MAX_REPORTED} more such lines"

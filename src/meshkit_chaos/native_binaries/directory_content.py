@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final, Literal
 
 from meshkit_chaos.git import git_output
+from meshkit_chaos.redaction.credentials import is_credential_file
 
 MAX_ENTRIES: Final = 50_000
 MAX_BYTES: Final = 4 * 1024**3
@@ -155,6 +156,32 @@ def copy_content(entries: Collection[Entry], copy: Path) -> None:
             path.chmod(0o555 if entry.kind == "executable" else 0o444)
 
 
-def list_build(root: Path, *, is_source: bool, without: Collection[Path] = ()) -> list[Entry]:
-    """Return the entries of a directory build. If no command builds it (``is_source``), git-ignored files are left out."""
-    return list_content(root, without=[*without, *(find_ignored_paths(root) if is_source else ())])
+def split_build(
+    root: Path, *, is_source: bool, include: Collection[str] = (), without: Collection[Path] = ()
+) -> tuple[list[Entry], list[str]]:
+    """Return the entries of a directory build, and the git-ignored paths that it leaves out. Raises OSError.
+
+    Those are its credential files or, if no command builds it (``is_source``), all of them. ``include`` lists exceptions.
+    """
+    kept = [root / name for name in include]
+    ignored = [path for path in (find_ignored_paths(root) if is_source else ()) if not any(map(path.is_relative_to, kept))]
+    entries = list_content(root, without=[*without, *ignored])
+    credentials = {
+        entry.name
+        for entry in entries
+        if _is_ignored_credential(entry) and not any(map((root / entry.name).is_relative_to, kept))
+    }
+    left_out = [*(str(path.relative_to(root)) for path in ignored), *sorted(credentials)]
+    return [entry for entry in entries if entry.name not in credentials], left_out
+
+
+def list_build(root: Path, *, is_source: bool, include: Collection[str] = (), without: Collection[Path] = ()) -> list[Entry]:
+    """Return the entries of a directory build, as ``split_build`` selects them."""
+    return split_build(root, is_source=is_source, include=include, without=without)[0]
+
+
+def _is_ignored_credential(entry: Entry) -> bool:
+    if entry.kind not in {"file", "executable"} or not is_credential_file(entry.name.rpartition("/")[2]):
+        return False
+    file = Path(entry.source)
+    return bool(git_output(file.parent, "check-ignore", "--", f"./{file.name}"))

@@ -27,7 +27,7 @@ from meshkit_chaos.native_binaries.binary_requirement_verification import (
     verify_directory,
 )
 from meshkit_chaos.native_binaries.binary_requirement_verification import digest_of as sbom_digest
-from meshkit_chaos.native_binaries.directory_content import copy_content, find_ignored_paths, list_content
+from meshkit_chaos.native_binaries.directory_content import copy_content, split_build
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_file_model import NativeRequirement
 from meshkit_chaos.text_formatting import format_list
@@ -54,17 +54,19 @@ def copy_and_verify(
     sbom: Path | None = None,
     programs: Sequence[str] = (),
     is_source: bool = False,
+    include: Sequence[str] = (),
 ) -> BinaryFacts:
     """Copy a built binary, verify the copy against the requirements, and return the facts about it.
 
     For a directory, ``programs`` are the files that commands execute, and ``is_source`` means that no command builds it.
+    ``include`` lists the git-ignored files to keep.
     Raises EnvironmentProblem, and deletes the copy, if the binary does not meet the requirements.
     """
     try:
         sbom_hash = sbom_digest(sbom) if sbom is not None else ""
         if built.is_dir():
-            _copy_directory(built, copy, name, is_source=is_source)
-            found = verify_directory(copy, programs=programs)
+            _copy_directory(built, copy, name, is_source=is_source, include=include)
+            found = verify_directory(copy, programs=programs, include=["."])
         else:
             _copy_read_only(built, copy, name)
             with os.fdopen(open_regular_file(copy), "rb") as file:
@@ -88,13 +90,13 @@ def copy_and_verify(
     return structs.replace(facts, sbom=sbom_hash, name=name)
 
 
-def _copy_directory(built: Path, copy: Path, name: str, *, is_source: bool) -> None:
+def _copy_directory(built: Path, copy: Path, name: str, *, is_source: bool, include: Sequence[str]) -> None:
     """Copy a directory build, and record the size and time of each copied file."""
     try:
-        if ignored := find_ignored_paths(built) if is_source else []:
-            names = format_list(repr(str(path.relative_to(built))) for path in ignored)
-            logger.info(f"binary {name} has no `build` command, so it excludes what git ignores: {names}")
-        entries = list_content(built, without=ignored)
+        entries, left_out = split_build(built, is_source=is_source, include=include)
+        if left_out:
+            names = format_list(map(repr, left_out))
+            logger.info(f"binary {name} leaves out git-ignored files that `include` does not list: {names}")
         if len(entries) > _MANY_FILES:
             logger.info(f"binary {name}: copying {len(entries):,} files")
         copy.parent.mkdir(mode=0o700, exist_ok=True)

@@ -81,8 +81,8 @@ def find_project_file(start: Path, ref: str | None = None) -> tuple[Path, bytes]
 @lru_cache(maxsize=8)
 def parse_project(path: Path, data: bytes) -> ProjectSettings:
     """Return the settings in a project file's content. Raises DocumentError."""
-    from meshkit_chaos.git import without_password  # noqa: PLC0415  # start-up time
     from meshkit_chaos.project.loader import load_project  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.redaction.credentials import without_password  # noqa: PLC0415  # start-up time
 
     loaded = load_project(data, path=str(path))
     if loaded.value is None:

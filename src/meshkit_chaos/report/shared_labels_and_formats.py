@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
@@ -23,6 +22,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import (
     Verdict,
     VerdictName,
 )
+from meshkit_chaos.redaction.credentials import format_command
 from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
 from meshkit_chaos.run_journal.executable_info import is_simulated
 from meshkit_chaos.slo import Duration
@@ -196,7 +196,7 @@ def format_repro_command(file: str, verdict: Verdict, env_option: str = "") -> s
     for name in verdict.given:
         argv += ["--var", escape_unprintable(f"{name}={verdict.variables.get(name, '')}")]
     argv += ["--moment", str(Duration(verdict.moment))] if verdict.moment is not None else []
-    return shlex.join(argv)
+    return format_command(argv)
 
 
 def format_subject(subject: dict[str, str]) -> str:

@@ -19,7 +19,7 @@ from meshkit_chaos.durable_files import make_folders, write_durably
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
 from meshkit_chaos.environments.member_log_collection import LOGS
-from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.persistent_registry import environment_folder, remove_run_state, run_state_name
 from meshkit_chaos.environments.protocol import InCluster
 from meshkit_chaos.environments.secret_redaction_and_scan import build_event_redactor, find_leaks
 from meshkit_chaos.environments.state_directory import (
@@ -77,7 +77,9 @@ def resolve_environment_folder(run_folder: Path, started: ev.RunStarted) -> Path
         if Path(started.environment_folder) != folder and is_deployed(started.plan.environment):
             raise CannotRun(f"the journal names an environment that is not registered here: {started.environment_folder}")
         return folder
-    folder = (run_folder / started.environment_folder).resolve()
+    folder = (run_folder / started.environment_folder).resolve()  # earlier releases kept the state among the results
+    if folder.name == run_state_name(started.run):
+        return folder
     if not folder.is_relative_to(run_folder.resolve()):
         raise CannotRun(f"the journal names an environment outside its own directory: {started.environment_folder}")
     return folder
@@ -328,7 +330,7 @@ class _Recovery:
 
     def _record_leaks(self, environment: StandingEnvironment) -> None:
         """Search the run's files for the environment's secrets, and record each leak."""
-        for leaked in find_leaks(self._run_folder, environment.secrets.redactor):
+        for leaked in find_leaks(self._run_folder, environment.secrets.redactor.declared):
             self._try_record(leaked)
 
     async def tear_down(self) -> RecoveryResult:
@@ -354,6 +356,8 @@ class _Recovery:
             self._record_leaks(environment)
             await environment.close()
         self._try_record(ev.TeardownDone(left=left))
+        if not left:
+            remove_run_state(self._folder, marker)
         return RecoveryResult(acted=True, left=left)
 
     async def undo_faults(self, options: RecoveryOptions) -> RecoveryResult:

@@ -9,7 +9,7 @@ import platform
 import signal
 import sys
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from msgspec import UNSET
@@ -18,9 +18,9 @@ from meshkit_chaos import __version__
 from meshkit_chaos.clock import Clock, boot_id
 from meshkit_chaos.environments.protocol import Environment, InCluster
 from meshkit_chaos.environments.secret_redaction_and_scan import build_event_redactor, find_leaks
-from meshkit_chaos.environments.secret_resolution_and_redaction import NULL_REDACTOR, Redactor
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.plan import Plan
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler
 from meshkit_chaos.run.signals import handled_in_loop
 from meshkit_chaos.run.state_machine_event_loop import CollectLogs, Engine
@@ -55,7 +55,7 @@ class RunRequest:
     workloads: WorkloadRunner | None = None
     collect_logs: CollectLogs | None = None
     check_deployed: Callable[[], None] | None = None
-    redactor: Redactor = NULL_REDACTOR
+    redactor: Redactor = field(default_factory=Redactor)
     readers: tuple[Reader, ...] = ()
     leases: tuple[int, ...] = ()
     follow_up: FollowUpCommand = NO_FOLLOW_UP
@@ -84,10 +84,10 @@ async def run_once(request: RunRequest, clock: Clock) -> ev.Outcome:
             make_sampler=request.make_sampler,
             collect_logs=request.collect_logs,
             check_deployed=request.check_deployed,
-            find_leaks=lambda: find_leaks(request.folder, request.redactor),
+            find_leaks=lambda: find_leaks(request.folder, request.redactor.declared),
             flush_every_s=request.flush_every_s,
             workloads=request.workloads,
-            redact=request.redactor.text,
+            redactor=request.redactor,
         )
         if request.watched:
             try:

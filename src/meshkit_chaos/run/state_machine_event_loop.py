@@ -27,6 +27,7 @@ from meshkit_chaos.faults import CATALOGUE, MemberState, Start
 from meshkit_chaos.indicators import JournalFacts
 from meshkit_chaos.metric_collection.guard_rail_state import IndicatorReading
 from meshkit_chaos.plan import STEADY_STATE_TIMEOUT, Plan, UntilNode
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, startup_indicators
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops
@@ -86,7 +87,7 @@ class Engine:
         find_leaks: Callable[[], list[ev.SecretLeaked]] = list,
         flush_every_s: float = FLUSH_EVERY_S,
         workloads: WorkloadRunner | None = None,
-        redact: Callable[[str], str] = str,
+        redactor: Redactor | None = None,
     ) -> None:
         self._plan = plan
         self._environment = environment
@@ -112,7 +113,7 @@ class Engine:
         )
         self._collector = SampleCollector(make_sampler, self._build_live_indicators, sink, flush_every_s=flush_every_s)
         self._workloads = workloads or WorkloadRunner(plan, environment, clock, run="")
-        self._run_workloads = partial(self._workloads.run, sink, flush_every_s=flush_every_s, redact=redact)
+        self._run_workloads = partial(self._workloads.run, sink, flush_every_s=flush_every_s, redactor=redactor or Redactor())
         self._steady_state = SteadyStateMonitor(
             indicators=startup_indicators(plan.scenario),
             clock=clock,

@@ -29,6 +29,7 @@ from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.network.late_close import OperationTimer
 from meshkit_chaos.plan import Plan
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run.sample_collection import SampleSink
 from meshkit_chaos.run.workload_final_read import RETRY_PAUSE_S, FinalRead, IncompleteRead, RecordEvent
 from meshkit_chaos.run.workload_operations import OperationChooser, final_operation
@@ -65,7 +66,7 @@ class _RunningWorkload:
         self.disagreement = ""
         self.diverged: tuple[str, ...] = ()
         self.unread: tuple[str, ...] = ()
-        self.redact: Callable[[str], str] = str
+        self.redactor = Redactor()
         self._environment, self._clock, self._seed = environment, clock, plan.seed
         self._members = tuple(member.name for member in plan.environment.members)
         self._prefix = f"chaos-{run.lower()}-{workload.name}"
@@ -217,7 +218,8 @@ class _RunningWorkload:
         now = self._clock.monotonic_ns()
         reply = self._correct_outcome(request.f, structs.replace(reply, value=self._redact_value(reply.value)))
         value = reply.value if request.f in MODELS[self.workload.model].reads else request.value
-        error = None if reply.declined else " ".join(self._to_storable_text(reply.error).split())[:_MAX_ERROR_LENGTH] or None
+        message = self._to_storable_text(self.redactor.text(reply.error))
+        error = None if reply.declined else " ".join(message.split())[:_MAX_ERROR_LENGTH] or None
         record(Event(process, _EVENT_TYPES[reply.outcome], request.f, value, request.key, now, member, error))
         if request.f in _INSERTIONS and reply.outcome != "ok":
             self._expected[request.key].discard(request.value)
@@ -250,12 +252,12 @@ class _RunningWorkload:
             return value if value is None else self._to_storable_text(value)
         if 0 < value <= self._last_number:
             return value
-        text = self.redact(str(value))  # a fencing token may contain the digits of a secret by chance
+        text = self.redactor.declared.text(str(value))  # a fencing token may contain the digits of a secret by chance
         return text if text.startswith("[") and text.endswith("]") else value
 
     def _to_storable_text(self, value: object) -> str:
         """Return a value as text without secrets, and without the lone surrogates that JSON input can have."""
-        return self.redact(str(value)).encode(errors="backslashreplace").decode()
+        return self.redactor.declared.text(str(value)).encode(errors="backslashreplace").decode()
 
     def _record(self, event: Event) -> None:
         self.lines.append(encode(event) + b"\n")
@@ -303,11 +305,11 @@ class WorkloadRunner:
         """Whether there are workloads that have been started and not yet finished."""
         return bool(self._workloads) and self._sink is not None
 
-    async def run(self, sink: SampleSink, *, flush_every_s: float, redact: Callable[[str], str]) -> None:
+    async def run(self, sink: SampleSink, *, flush_every_s: float, redactor: Redactor) -> None:
         """Start the clients, and write their history at intervals until this is cancelled. The clients then continue."""
         self._sink = sink
         for running in self._workloads.values():
-            running.redact = redact
+            running.redactor = redactor
             self._clients += (asyncio.create_task(running.run_client(number)) for number in range(running.client_count))
         for task in self._clients:
             task.add_done_callback(

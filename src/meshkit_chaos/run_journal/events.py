@@ -28,7 +28,7 @@ class RunStarted(Event, frozen=True, kw_only=True, tag="run.started"):
     entry, from which the times of all other entries can be calculated. ``owner`` is the user id.
 
     ``deployed``: the run deploys its own environment and tears it down; otherwise the environment was already running.
-    ``environment_folder`` is relative to the run's directory if ``deployed`` is true, and absolute otherwise. ``control``: this
+    ``environment_folder`` is the environment's state directory, absolute or relative to the run's directory. ``control``: this
     is a control run, without faults. ``cluster``: the address of the Kubernetes API server on which the run acts.
     """
 

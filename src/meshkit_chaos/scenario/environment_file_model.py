@@ -184,7 +184,8 @@ class BinaryDescription(Struct, frozen=True, kw_only=True):
     """A file or directory that members run or read, and how to build and verify it.
 
     Paths are relative to the environment file. ``build`` is empty if nothing is built. ``runtime`` is the required runtime
-    identifier (empty: this machine's). ``digest`` is the required SHA-256 (empty: any).
+    identifier (empty: this machine's). ``digest`` is the required SHA-256 (empty: any). ``include`` lists git-ignored
+    paths in a directory that are part of the build.
     """
 
     name: str
@@ -198,6 +199,7 @@ class BinaryDescription(Struct, frozen=True, kw_only=True):
     native: NativeRequirement = "required"
     digest: str = ""
     sbom: str = ""
+    include: tuple[str, ...] | UnsetType = UNSET
 
 
 class ClientDescription(Struct, frozen=True, kw_only=True):
@@ -300,6 +302,7 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     * ``disk``: the size in bytes of each member's own file system (0: none).
     * ``clock``: which clocks each member has of its own.
     * ``lever_lag``: how long after an action timed out its effect may still occur.
+    * ``redact``: whether a variable, header or option is a credential, where its name does not show that.
     * ``settings``: kind-specific settings as plain data, so that a new kind does not change the record format.
     """
 
@@ -339,6 +342,7 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     settings: dict[str, Any] = {}
     upgrade: UpgradeSettings | UnsetType = UNSET
     accepted_risks: tuple[str, ...] | UnsetType = UNSET
+    redact: dict[str, bool] | UnsetType = UNSET
 
     def settings_as(self, settings_type: type[Settings]) -> Settings:
         """Return the ``settings`` that are specific to this kind of environment, converted from plain data to a struct."""

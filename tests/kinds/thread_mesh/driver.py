@@ -8,7 +8,7 @@ import httpx2
 
 from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments.kinds.driver import Driver
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.faults import Kill, MemberState
 from meshkit_chaos.plan import capabilities_of

@@ -16,7 +16,7 @@ from meshkit_chaos.authoring.from_compose.services import Service
 from meshkit_chaos.authoring.scenario_pack_lookup import Pack
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import SCENARIOS
-from meshkit_chaos.secret_encodings import MIN_SECRET_LENGTH
+from meshkit_chaos.redaction.encodings import MIN_SECRET_LENGTH
 
 _PACK_SIZE: Final = 3
 """The number of members, or of Redis Cluster masters, that the packs' scenarios are written for."""

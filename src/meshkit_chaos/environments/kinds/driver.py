@@ -14,7 +14,7 @@ from typing import Any, Protocol, cast
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, PluginError, UsageError
 from meshkit_chaos.faults import MemberState

@@ -10,7 +10,7 @@ import httpx2
 
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.network_vantage_point import NetworkLocation
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.subprocess_with_timeout import Ledger
 
 

@@ -65,9 +65,15 @@ class BinaryText(StrictModel):
     )
     timeout: PositiveDuration | None = optional_key("The timeout after which the build is killed.", BinaryDescription.timeout)
     pass_on: list[VariableName] | None = optional_key(
-        "Environment variables to pass to the build, in addition to those that compilers usually need.",
+        "Environment variables to pass to the build, in addition to those that compilers usually need. Their values are "
+        "redacted from its output.",
         as_list_field(BinaryDescription.pass_on),
         examples=[["NUGET_TOKEN"]],
+    )
+    include: list[Line] | None = optional_key(
+        "Git-ignored files to keep in a directory build, by their path in it. Credential files such as `.env` are otherwise "
+        "left out.",
+        examples=[[".env"]],
     )
     forbid_output: Annotated[list[Line], Field(max_length=MAX_FORBIDDEN_STRINGS)] | None = optional_key(
         "Strings that must not appear in the build's output. If one does, the build fails regardless of its exit code.",

@@ -155,6 +155,11 @@ class EnvironmentText(StrictModel):
         "checks.",
         examples=[{"TOKEN": {"env": "MESH_TOKEN"}}],
     )
+    redact: dict[Line, bool] | None = optional_key(
+        "Names of variables, headers and options: `true` redacts the value as a credential, and `false` exempts a name that "
+        "only looks like one.",
+        examples=[{"LICENSE": True, "partition_key": False}],
+    )
     joined: dict[Identifier, JoinedText] | None = optional_key(
         "Strings that are built from all members, such as a list of peer URLs. Refer to them as `${joined.NAME}`."
     )

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from msgspec import UNSET
+
 from meshkit_chaos.scenario.binary_references import BINARY_TEMPLATE, binaries_used_by, binary_name_of
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
 from meshkit_chaos.scenario.health_check_lint import lint_template
@@ -19,7 +21,10 @@ from meshkit_chaos.yaml_loading.problem_collector import Location
 
 def build_binary_descriptions(texts: dict[str, BinaryText] | None) -> dict[str, BinaryDescription]:
     """Build the description of each executable under an environment file's ``binaries`` key, by name."""
-    return {name: build_value(BinaryDescription, text, name=name, path=text.path) for name, text in (texts or {}).items()}
+    return {
+        name: build_value(BinaryDescription, text, name=name, path=text.path, include=tuple(text.include or ()) or UNSET)
+        for name, text in (texts or {}).items()
+    }
 
 
 def lint_command(

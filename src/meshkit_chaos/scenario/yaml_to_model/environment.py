@@ -70,6 +70,7 @@ def build_environment_description(text: EnvironmentText, *, at: Location, path: 
         roles={name: role.value() for name, role in (text.roles or {}).items()},
         metrics=build_metrics_settings(text.metrics),
         secrets={name: SecretSource(env=found.env, file=found.file) for name, found in (text.secrets or {}).items()},
+        redact=text.redact or UNSET,
         tls=build_tls_files(text.tls),
         named_levers=build_named_levers(text.named_levers),
         upgrade=text.upgrade.value() if isinstance(text.upgrade, UpgradeText) else UNSET,  # a plug-in may redefine the key

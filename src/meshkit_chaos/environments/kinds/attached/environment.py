@@ -26,7 +26,7 @@ from meshkit_chaos.environments.kinds.attached.member_spec_resolution import res
 from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets, with_absolute_paths
+from meshkit_chaos.environments.secret_resolution import Secrets, with_absolute_paths
 from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, find_program, kill_orphaned_commands
@@ -421,7 +421,7 @@ class AttachedEnvironment:
             raise EnvironmentProblem(
                 f"cannot determine the {what} of {spec.name}: {argv[0]!r} exited with code {result.status}; {result.tail}"
             )
-        return result.first_line
+        return self.secrets.redactor.text(result.first_line)
 
     async def _run_observation(self, spec: MemberSpec, argv: tuple[str, ...], question: str) -> CommandResult:
         """Run a user-configured command that reports part of a member's state. ``question`` describes it in errors."""

@@ -18,8 +18,8 @@ from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHo
 from meshkit_chaos.environments.kinds.compose.logs import fetch_engine_time, fetch_log_tail
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.member_draining import RunCheck
-from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp, FailedStart
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 
 _CRASH_LOOP_RESTARTS: Final = 3

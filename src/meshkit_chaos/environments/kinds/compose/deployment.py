@@ -39,7 +39,7 @@ from meshkit_chaos.environments.kinds.compose.project_survey import Survey
 from meshkit_chaos.environments.kinds.compose.shared_data import find_missing_sources
 from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import Version

@@ -53,7 +53,7 @@ from meshkit_chaos.environments.kinds.driver import (
 )
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
 from meshkit_chaos.environments.risks import weigh_concerns
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.plan import Plan

@@ -28,6 +28,7 @@ from meshkit_chaos.environments.kinds.compose.container_events import IncidentWa
 from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle, timeout_for_check
 from meshkit_chaos.environments.kinds.compose.container_processes import ContainerProcessTable
 from meshkit_chaos.environments.kinds.compose.containers import ContainerMissing
+from meshkit_chaos.environments.kinds.compose.credentials import learn_container
 from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
 from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
@@ -75,7 +76,8 @@ from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.risks import require_accepted
 from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.saved_credentials import save_credentials
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.template_substitution import render
@@ -157,6 +159,7 @@ class ComposeEnvironment:
         self._routes = ContainerRoutes(containers)
         self._client = member_client(description.tls, Path(description.path).parent, connect=self._routes.connect)
         project = project or ComposeProject(state)
+        self.secrets.redactor.include(project.redactor)
         self._deployment = ProjectDeployment(state, folder, containers, project)
         self._prepared_versions, self._replacements = versions or {}, ReplacementContainers(containers, description)
         self.member_versions = self._replacements if self._settings.project else self._deployment.versions
@@ -194,6 +197,7 @@ class ComposeEnvironment:
         if self._settings.project:
             raise EnvironmentProblem(f"project {self._settings.project} is managed outside this tool, so it cannot be deployed")
         save_state(self._folder, self.state)
+        save_credentials(self._folder, self.secrets.redactor)
         if binaries := await self._deployment.install_binaries(self._prepared_versions):
             self.state = structs.replace(self.state, binaries=binaries)
             save_state(self._folder, self.state)
@@ -231,6 +235,8 @@ class ComposeEnvironment:
             for name in self._specs:
                 await self._hooks.service_of(await self.containers.require(name))
             found = await self.containers.all()
+            for container in found.values():
+                learn_container(self.secrets.redactor, container)
             self.containers.require_all_replicas_listed(found)
             await self._prepare_upgrade(plan)
             self._were_healthy = [name for name, one in found.items() if one.health == "healthy"]

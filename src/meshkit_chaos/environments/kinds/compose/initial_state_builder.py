@@ -16,7 +16,7 @@ from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
-from meshkit_chaos.environments.secret_resolution_and_redaction import with_absolute_paths
+from meshkit_chaos.environments.secret_resolution import with_absolute_paths
 from meshkit_chaos.environments.shared_template_variables import environment_values, joined_values, with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.environments.template_substitution import render

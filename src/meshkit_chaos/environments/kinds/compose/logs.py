@@ -10,12 +10,13 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.credentials import learn_container
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, strip_frame_headers
 from meshkit_chaos.environments.member_log_collection import LOGS
 from meshkit_chaos.environments.output_tail import output_tail
 from meshkit_chaos.environments.process_lookup_by_marker import log_name
-from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 
 _TAIL_LINES: Final = (250, 2_000, 20_000)
@@ -40,6 +41,7 @@ async def _fetch_output(engine: DockerEngine, container: Container, lines: int) 
 
 async def fetch_log_tail(engine: DockerEngine, container: Container, redactor: Redactor) -> str:
     """Return the redacted end of a container's log for an error hint, or "" if it cannot be read."""
+    learn_container(redactor, container)
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             return output_tail(redactor.data(await _fetch_output(engine, container, 200)))
@@ -93,7 +95,10 @@ async def collect_container_logs(
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             now = await fetch_engine_time(engine)
-            await asyncio.gather(*(collect(name, container, now) for name, container in (await containers.all()).items()))
+            found = await containers.all()
+            for container in found.values():  # one service may print the password of another
+                learn_container(redactor, container)
+            await asyncio.gather(*(collect(name, container, now) for name, container in found.items()))
     except (EnvironmentProblem, TimeoutError) as error:
         problems.append(ProblemNoted(where="logs", message=str(error) or f"not all logs could be read within {_TIMEOUT_S} s"))
     return [*saved.values(), *problems]
@@ -110,7 +115,7 @@ async def fetch_engine_time(engine: DockerEngine) -> str:
 def _redacted_inspect_json(container: Container) -> bytes:
     """Return a container's ``inspect`` data as JSON, without arguments or the values of environment variables.
 
-    Compose files keep passwords there, which the environment file does not declare as secrets.
+    These may hold a secret whose name does not show it, and no report needs them.
     """
     config = {key: value for key, value in container.facts["Config"].items() if key not in {"Cmd", "Entrypoint", "Healthcheck"}}
     config["Env"] = [entry.partition("=")[0] for entry in config["Env"] or ()]

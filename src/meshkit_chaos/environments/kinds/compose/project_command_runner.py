@@ -1,6 +1,6 @@
 """Runs the user's Compose program on the user's Compose files, under a project name that is unique to one run.
 
-The project is passed to Compose on stdin, because it contains the values of variables, which must not be written to disk.
+The project is passed to Compose on stdin, because it contains declared secrets, which must not be written to disk.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import json
+import os
 import re
 import tempfile
 from collections.abc import Callable, Iterator
@@ -17,12 +18,13 @@ from typing import Final
 from meshkit_chaos.environments.external_tool_runner import capture_output
 from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
 from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
+from meshkit_chaos.environments.kinds.compose.credentials import learn_env_files, learn_project
 from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env, find_compose
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.engine_socket_users import find_socket_users
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_for_marker, saved_engine_variables
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
@@ -49,6 +51,7 @@ class ComposeProject:
         self._folder = Path(state.description.path).parent
         self._directory = (self._folder / next(iter(self._settings.files), "")).parent
         self._secrets, self._dry_run = Secrets.from_description(state.description), dry_run
+        self.redactor = self._secrets.redactor
         self._engine, self._marker, self._values = saved_engine_variables(state), state.marker, state.members[0].values
         self._name = project_name_for_marker(state.marker)
         self._program: tuple[str, ...] = ()
@@ -122,6 +125,7 @@ class ComposeProject:
 
     async def read_config(self, options: tuple[str, ...], *flags: str) -> ComposeModel:
         model: ComposeModel = json.loads(await self._run(options, ("config", "--format=json", *flags)))
+        learn_project(self.redactor, model, os.environ)
         return model
 
     async def fetch_images(self, engine: DockerEngine, report: Callable[[str], None]) -> None:
@@ -172,13 +176,14 @@ class ComposeProject:
                 env.setdefault("COMPOSE_PARALLEL_LIMIT", "1")
             self._program = self._program or await find_compose(env)
             argv = (*self._program, "--ansi=never", *(f"--env-file={file}" for file in files), *options, *command)
+            learn_env_files(self.redactor, files or [self._directory / ".env"])
             hint = _UP_HINT if command[0] == "up" else ""
             try:
                 return await capture_output(
                     argv, what=f"`compose {command[0]}`", env=env, stdin=stdin, within_s=within_s, timeout_hint=hint
                 )
             except EnvironmentProblem as error:
-                raise EnvironmentProblem(self._secrets.redactor.text(error.message), hint=error.hint) from None
+                raise EnvironmentProblem(self.redactor.text(error.message), hint=error.hint) from None
 
     @contextlib.contextmanager
     def _variables(self) -> Iterator[tuple[dict[str, str], list[Path]]]:

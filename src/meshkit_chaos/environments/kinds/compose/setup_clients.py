@@ -10,7 +10,7 @@ from meshkit_chaos.environments.kinds.compose.engine_client import strip_frame_h
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import renamed_services
 from meshkit_chaos.environments.kinds.compose.logs import fetch_log_tail
 from meshkit_chaos.environments.output_tail import output_tail
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of

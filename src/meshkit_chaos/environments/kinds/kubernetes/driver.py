@@ -33,7 +33,7 @@ from meshkit_chaos.environments.kinds.kubernetes.rbac_manifest_generator import 
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace, recover_abandoned_namespaces
 from meshkit_chaos.environments.risks import Concern, weigh_concerns
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
 from meshkit_chaos.plan import Plan

@@ -29,6 +29,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import 
 from meshkit_chaos.environments.kinds.kubernetes.actions.upgrade import PodVersions
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
+from meshkit_chaos.environments.kinds.kubernetes.credentials_in_objects import learn_objects
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import require_memory_for_helpers
 from meshkit_chaos.environments.kinds.kubernetes.logs import fetch_log_tail
@@ -67,7 +68,8 @@ from meshkit_chaos.environments.member_draining import drain
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.risks import require_accepted
 from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.saved_credentials import save_credentials
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import kill_orphaned_commands
 from meshkit_chaos.environments.version_overrides import settings_of
@@ -196,6 +198,7 @@ class KubernetesEnvironment:
         """Check the running pods against a plan, and start its helpers before anything is measured."""
         api, mesh, needs = self.scope.api, self.scope.mesh, self._needs_of(plan)
         pods = await self.scope.pods.fetch_pods()
+        learn_objects(self.secrets.redactor, [pod.raw for pod in pods.values()])
         if reasons := await find_plan_problems(api, mesh, pods, plan, needs):
             raise EnvironmentProblem("; ".join(reasons))
         concerns = [*await warn_about_metering(api, mesh, needs), *await find_pod_warnings(api, mesh, pods, [plan])]
@@ -270,7 +273,9 @@ class KubernetesEnvironment:
         manifests = await load_validated_manifests(api, mesh, ())
         if self._plan is not None and has_upgrade(self._plan.scenario):
             self.member_versions.use_old_version(manifest.body for _, manifest in manifests)
+        learn_objects(self.secrets.redactor, [manifest.body for _, manifest in manifests])
         save_state(self._folder, self.state)
+        save_credentials(self._folder, self.secrets.redactor)
         await delete_abandoned_namespaces(api)
         await create_namespace(api, self.marker, for_one_run=self._plan is not None)
         await self._acquire_or_renew_lease()

@@ -10,8 +10,8 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.member_log_collection import LOGS
 from meshkit_chaos.environments.output_tail import output_tail
-from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.slo import Duration
 

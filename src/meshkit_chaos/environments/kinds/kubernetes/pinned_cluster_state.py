@@ -23,7 +23,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import (
     load_context,
 )
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import namespace_for_marker
-from meshkit_chaos.environments.secret_resolution_and_redaction import with_absolute_paths
+from meshkit_chaos.environments.secret_resolution import with_absolute_paths
 from meshkit_chaos.environments.shared_template_variables import environment_values, with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.environments.template_substitution import render

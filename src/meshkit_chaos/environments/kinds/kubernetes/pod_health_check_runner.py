@@ -23,7 +23,7 @@ from meshkit_chaos.environments.kinds.kubernetes.pod_connections import (
     build_pod_client,
 )
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger
 from meshkit_chaos.environments.workload_clients.access import ClientAccess

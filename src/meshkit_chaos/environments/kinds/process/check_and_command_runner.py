@@ -17,7 +17,7 @@ from meshkit_chaos.environments.http_tcp_command_checks import run_redacted_chec
 from meshkit_chaos.environments.kinds.process.certificates import MemberClients
 from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, ClientLocation, MemberLocation, NetworkLocation
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger
 from meshkit_chaos.environments.workload_clients.access import ClientAccess

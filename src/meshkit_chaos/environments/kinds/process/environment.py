@@ -55,7 +55,7 @@ from meshkit_chaos.environments.membership_api_client import MembershipClient
 from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, MarkedProcess, hash_new_binaries, log_name
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.version_overrides import settings_of

@@ -14,11 +14,12 @@ from meshkit_chaos.environments.kinds.process.run_as_user_lookup import access_h
 from meshkit_chaos.environments.kinds.process.verified_binaries import open_program, running_digest
 from meshkit_chaos.environments.output_tail import output_tail
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
-from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor, Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import Membership, MemberState, PacketCounts
 from meshkit_chaos.network.namespace_control_client import LaunchPrefix
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 

@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable
 from typing import Final
 
 from meshkit_chaos.environments.kinds.process.member_launcher import log_tail
-from meshkit_chaos.environments.secret_resolution_and_redaction import Redactor
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp, FailedStart
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.scenario.environment_file_model import ReadinessCheck
 from meshkit_chaos.slo import Check, CheckResult, Duration
 

@@ -25,7 +25,7 @@ from meshkit_chaos.environments.kinds.process.run_as_user_lookup import (
     require_usable_accounts,
 )
 from meshkit_chaos.environments.process_lookup_by_marker import log_name
-from meshkit_chaos.environments.secret_resolution_and_redaction import with_absolute_paths
+from meshkit_chaos.environments.secret_resolution import with_absolute_paths
 from meshkit_chaos.environments.shared_template_variables import (
     INHERITED_VARIABLES,
     environment_values,

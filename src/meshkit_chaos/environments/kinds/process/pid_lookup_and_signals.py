@@ -20,7 +20,7 @@ from meshkit_chaos.environments.kinds.process.graceful_stop import stop_graceful
 from meshkit_chaos.environments.kinds.process.launch_argument_store import LaunchRecords
 from meshkit_chaos.environments.kinds.process.shared_memory_cleanup import SharedMemoryTracker
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, is_exiting, signal_took_effect
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.slo import Duration

@@ -11,7 +11,7 @@ from msgspec import structs
 from meshkit_chaos.environments.installed_binaries import install_in_thread
 from meshkit_chaos.environments.installed_versions import VERSIONS, InstalledVersions, in_version, resolve_version
 from meshkit_chaos.environments.kinds.process.member_impairments.symlink_safe_file_access import MemberFolder
-from meshkit_chaos.environments.secret_resolution_and_redaction import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.errors import EnvironmentProblem

@@ -26,7 +26,7 @@ from meshkit_chaos.environments.kinds.simulated.links import check_port_name
 from meshkit_chaos.environments.kinds.simulated.resource_fault_effects import request_delay_s, simulated_readings, write_delay_s
 from meshkit_chaos.environments.kinds.simulated.workload_store import MemberBehaviour, SimulatedClient, WorkloadStore
 from meshkit_chaos.environments.protocol import WorkloadClient
-from meshkit_chaos.environments.secret_resolution_and_redaction import secret_reference
+from meshkit_chaos.environments.secret_resolution import secret_reference
 from meshkit_chaos.environments.template_substitution import render, render_check
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (

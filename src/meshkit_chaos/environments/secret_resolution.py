@@ -1,13 +1,14 @@
-"""Read secrets where they are used, and redact their values wherever they would be written.
+"""Reads an environment's secrets where they are used, and tells its redactor about them and about its credentials.
 
-``Secrets`` fills the values into a member's environment, a command line or a request. ``Redactor`` replaces them with ``[secret
-NAME]`` everywhere else. Values too short to distinguish from ordinary text are rejected. No ``repr`` contains a value.
+``Secrets`` fills the values into a member's environment, a command line or a request. Values too short to distinguish from
+ordinary text are rejected. No ``repr`` contains a value.
 """
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -15,15 +16,15 @@ from typing import Final
 import msgspec
 
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.redaction.encodings import MIN_SECRET_LENGTH
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SecretSource
-from meshkit_chaos.secret_encodings import MIN_SECRET_LENGTH, secret_forms
+from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.secret_variables import read_secret_variable
 from meshkit_chaos.text_files import single_value
 
 _MAX_FILE_BYTES: Final = 64 * 1024
-_NUMBER_START: Final = re.compile(rb'(?:":|[\[,])\s*[-0-9.]{0,40}\Z')
-_NUMBER_END: Final = re.compile(rb"[-+0-9.e]{1,40}(?=\s*[,}\]])")
-_LOOK_BACK_BYTES: Final = 100
+_METRIC_NAME: Final = re.compile(r"[A-Za-z_:][\w:]*(?![^{]*\})")
 _REFERENCE: Final = re.compile(r"\$\{secret\.([A-Za-z_][A-Za-z0-9_]*)\}")
 
 
@@ -35,7 +36,10 @@ def secret_reference(name: str) -> str:
 class Secrets:
     """The secrets of one environment, read once. An unreadable secret is not an error until it is needed."""
 
-    def __init__(self, sources: Mapping[str, SecretSource], *, folder: Path) -> None:
+    def __init__(
+        self, sources: Mapping[str, SecretSource], *, folder: Path, description: EnvironmentDescription | None = None
+    ) -> None:
+        self._description = description
         self._values: dict[str, str] = {}
         self._missing: dict[str, CannotRun] = {}
         for name, source in sources.items():
@@ -47,7 +51,8 @@ class Secrets:
     @classmethod
     def from_description(cls, description: EnvironmentDescription) -> Secrets:
         """Read the secrets that an environment declares, including the credentials of its metric source."""
-        return cls({**description.secrets, **_metric_source_secrets(description)}, folder=Path(description.path).parent)
+        sources = {**description.secrets, **_metric_source_secrets(description)}
+        return cls(sources, folder=Path(description.path).parent, description=description)
 
     def __repr__(self) -> str:
         return f"Secrets({', '.join((*self._values, *self._missing))})"
@@ -74,7 +79,34 @@ class Secrets:
 
     @cached_property
     def redactor(self) -> Redactor:
-        return Redactor(self._values)
+        return Redactor(self._values) if self._description is None else build_redactor(self._description, self._values)
+
+
+def build_redactor(description: EnvironmentDescription, declared: Mapping[str, str] | None = None) -> Redactor:
+    """Return a redactor for the credentials in an environment, and for the values of its ``declared`` secrets."""
+    redactor = Redactor(declared, names=description.redact or {})
+    redactor.learn(description)
+    for name in (name for binary in description.binaries.values() for name in binary.pass_on):
+        redactor.learn_secret(name, os.environ.get(name, ""))
+    programs = description.all_programs
+    redactor.add(
+        {},
+        public_names=(
+            description.name,
+            *(program.name for program in programs),
+            *(Path(program.command[0]).name for program in programs if program.command),
+            *(description.metrics.names if description.metrics else ()),
+        ),
+    )
+    return redactor
+
+
+def learn_scenarios(redactor: Redactor, description: EnvironmentDescription, scenarios: Iterable[Scenario]) -> None:
+    """Tell a redactor about the credentials in scenarios, including the variables that they use as credentials."""
+    scenarios = tuple(scenarios)
+    redactor.learn((scenarios, description))
+    queries = (indicator.query for scenario in scenarios for indicator in scenario.indicators)
+    redactor.add({}, public_names=(name for query in queries for name in _METRIC_NAME.findall(query)))
 
 
 def read_secret(name: str, source: SecretSource, *, folder: Path) -> str:
@@ -141,59 +173,3 @@ def with_absolute_paths(description: EnvironmentDescription) -> EnvironmentDescr
         for name, source in description.secrets.items()
     }
     return msgspec.structs.replace(description, path=str(Path(description.path).absolute()), secrets=secrets)
-
-
-class Redactor:
-    """A filter that replaces secret values, in all their usual encodings, with ``[secret NAME]``."""
-
-    def __init__(self, values: Mapping[str, str]) -> None:
-        names: dict[bytes, str] = {}
-        for name, value in values.items():
-            for form in secret_forms(value):
-                names.setdefault(form.encode(errors="surrogatepass"), name)
-        self._names = names
-        longest_first = sorted(names, key=lambda form: (-len(form), form))
-        self._pattern = re.compile(b"|".join(map(re.escape, longest_first))) if names else None
-        self.longest = max(map(len, names), default=0)
-
-    def __repr__(self) -> str:
-        return f"Redactor({', '.join(dict.fromkeys(self._names.values()))})"
-
-    def __bool__(self) -> bool:
-        return self._pattern is not None
-
-    def data(self, data: bytes, *, keep_numbers: bool = False) -> bytes:
-        """Replace every secret value in ``data`` with ``[secret NAME]``.
-
-        Set ``keep_numbers`` for JSON that meshkit-chaos wrote. Its timestamps contain a secret made of digits only by chance.
-        """
-        if self._pattern is None or not self.find_secrets(data):  # substring searches are much faster than the regex
-            return data
-
-        def replace(found: re.Match[bytes]) -> bytes:
-            return found[0] if keep_numbers and _is_in_json_number(found) else f"[secret {self._names[found[0]]}]".encode()
-
-        return self._pattern.sub(replace, data)
-
-    def text(self, text: str) -> str:
-        """Replace every secret value in ``text`` with ``[secret NAME]``."""
-        if self._pattern is None:
-            return text
-        return self.data(text.encode(errors="surrogatepass")).decode(errors="surrogatepass")
-
-    def find_secrets(self, data: bytes, *, skip_numbers: bool = False) -> tuple[str, ...]:
-        """Return the sorted names of the secrets whose values occur in ``data``, optionally except in JSON numbers."""
-        forms = [form for form in self._names if form in data]
-        if skip_numbers:
-            forms = [form for form in forms if not all(map(_is_in_json_number, re.finditer(re.escape(form), data)))]
-        return tuple(sorted({self._names[form] for form in forms}))
-
-
-def _is_in_json_number(found: re.Match[bytes]) -> bool:
-    """Return whether a match lies inside a number that is an item of a JSON array or object."""
-    data, start = found.string, found.start()
-    rest = _NUMBER_END.match(data, start)
-    return bool(rest and rest.end() >= found.end() and _NUMBER_START.search(data, max(0, start - _LOOK_BACK_BYTES), start))
-
-
-NULL_REDACTOR: Final = Redactor({})

@@ -1,0 +1,55 @@
+"""The places in a Compose project that can hold credentials."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Final
+
+from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
+from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.redaction.redactor import Redactor
+
+_MAX_FILE_BYTES: Final = 64 * 1024
+_ASSIGNMENT: Final = re.compile(
+    r"""^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*[=:][ \t]*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|(.*?)(?:[ \t]+#.*)?[ \t\r]*$)""",
+    re.MULTILINE,
+)
+
+
+def learn_env_files(redactor: Redactor, files: Iterable[Path]) -> None:
+    """Tell a redactor about the variables that Compose interpolates, which a service may get under any name."""
+    for file in files:
+        redactor.learn({"env": {name: "".join(value) for name, *value in _ASSIGNMENT.findall(_read_text(file))}})
+
+
+def learn_project(redactor: Redactor, model: ComposeModel, variables: Mapping[str, str]) -> None:
+    """Tell a redactor about a project's services and secrets, and about the shell ``variables`` that it uses."""
+    text = json.dumps(model).replace("$$", "$")
+    redactor.learn({"env": {name: value for name, value in variables.items() if json.dumps(value)[1:-1] in text}})
+    for name, service in json.loads(text).get("services", {}).items():
+        redactor.add({}, public_names=(name, service.get("image") or ""))
+        redactor.learn({"env": service.get("environment"), "variables": (service.get("build") or {}).get("args")})
+        commands = (service.get("entrypoint"), service.get("command"), (service.get("healthcheck") or {}).get("test"))
+        redactor.learn([{"command": ["", *command]} for command in commands if command])
+    for name, secret in (model.get("secrets") or {}).items():
+        value = _read_text(Path(secret["file"])) if "file" in secret else variables.get(secret.get("environment", ""), "")
+        redactor.learn_secret(name, value)
+
+
+def learn_container(redactor: Redactor, container: Container) -> None:
+    """Tell a redactor about a container's variables and arguments, including those from its image."""
+    config = container.facts["Config"]
+    redactor.add({}, public_names=(container.name, config.get("Image") or ""))
+    variables = dict(entry.partition("=")[::2] for entry in config.get("Env") or ())
+    redactor.learn({"env": variables, "command": ["", *(container.facts.get("Args") or ())]})
+
+
+def _read_text(path: Path) -> str:
+    """Return the text of a small regular file, or "". Compose itself reports a file that it needs and cannot read."""
+    try:
+        return path.read_text(encoding="utf-8-sig") if path.is_file() and path.stat().st_size <= _MAX_FILE_BYTES else ""
+    except (OSError, UnicodeDecodeError):
+        return ""

@@ -1,0 +1,191 @@
+"""Tests of how undeclared credentials are recognised, masked and restored."""
+
+from __future__ import annotations
+
+import base64
+import json
+import subprocess
+from pathlib import Path
+from urllib.parse import quote
+
+import pytest
+
+from meshkit_chaos.environments.kinds.kubernetes.credentials_in_objects import learn_objects
+from meshkit_chaos.environments.saved_credentials import load_credentials, save_credentials
+from meshkit_chaos.environments.secret_redaction_and_scan import build_event_redactor, find_leaks
+from meshkit_chaos.environments.secret_resolution import build_redactor
+from meshkit_chaos.environments.shared_template_variables import with_variables
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.execution.recorded_credentials import restore_environment
+from meshkit_chaos.input_files import load_environment_file
+from meshkit_chaos.redaction.credentials import format_command, is_credential_name
+from meshkit_chaos.redaction.redactor import Redactor
+from meshkit_chaos.redaction.settings import comparable
+from meshkit_chaos.run_journal import events as ev
+
+ENVIRONMENT = """version: 1
+name: shop
+kind: process
+members: [postgres-1]
+ports: [http]
+command: [server, --api-key, made-up-argument, "--db=postgres://shop:${var.login}@db/shop", --cache, made-up-variable]
+vars: {login: none, token_ttl: "600000", partition_key: customer, LICENSE: made-up-license}
+env: {CACHE_PASSWORD: made-up-variable, POSTGRES_PASSWORD: postgres, ALLOW_EMPTY_PASSWORD: "yes", PASSWORD_FILE: /run/password}
+redact: {LICENSE: true, partition_key: false}
+"""
+
+
+@pytest.fixture
+def environment(tmp_path):
+    (tmp_path / "shop.yaml").write_text(ENVIRONMENT)
+    return with_variables(load_environment_file(tmp_path / "shop.yaml"), {"login": "pw"})
+
+
+def knowing(**variables):
+    redactor = Redactor()
+    redactor.learn({"env": variables})
+    return redactor
+
+
+def test_names_of_credentials():
+    credentials = """db_password PGPASSWORD MYSQL_PWD apiToken X-Api-Key AWS_SECRET_ACCESS_KEY SECRET_KEY_BASE REDISCLI_AUTH
+        RABBITMQ_DEFAULT_PASS RABBITMQ_ERLANG_COOKIE Authorization --requirepass spring.datasource.password TOKEN_2"""
+    settings = "token_ttl key_count PASSWORD_FILE key PWD OLDPWD bypass author monkey max_tokens secret_name AUTH_MODE"
+    assert [name for name in (credentials + " " + settings).split() if is_credential_name(name)] == credentials.split()
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("to postgres://shop:pw@db/shop.", "to postgres://shop:[secret]@db/shop."),
+        ("redis://:a@b@db:6379 amqp://u:a/b@mq", "redis://:[secret]@db:6379 amqp://u:[secret]@mq"),
+        ("https://abc@git.example.org/x", "https://[secret]@git.example.org/x"),
+        ('{"Authorization": ["Bearer abc"]}', '{"Authorization": ["Bearer [secret]"]}'),
+        ("Server=db;Password=abc;Pooling=true", "Server=db;Password=[secret];Pooling=true"),
+        ("http://web:8080/users/ann@example.org", None),
+        ('{"url":"http://web:80","user":"ann@example.org"}', None),
+        ("a=http://a:2380,b=http://b:2380 ssh://git@host fencing token=1234567", None),
+    ],
+)
+def test_positions_in_free_text(text, expected):
+    assert Redactor().text(text) == Redactor().text(Redactor().text(text)) == (expected or text)
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        {"command": ["server", "--password", "made-up"]},
+        {"command": ["server", "--opts=-Ddb.password=made-up"]},
+        {"command": ["sh", "-c", "TOKEN='made-up' exec server"]},
+        {"command": ["sh", "-c", "server --port 1 --token made-up --x"]},
+        {"url": "http://web:80/health?verbose=1&access_token=made-up"},
+        {"url": "http://ann:made%2Dup@web/"},
+        {"headers": {"Authorization": "Basic " + base64.b64encode(b"ann:made-up").decode()}},
+        {"headers": {"Authorization": "Bearer made-up"}},
+        {"command": ["curl", "-H", "Authorization: Bearer made-up"]},
+        {"command": ["curl", "-H", "X-Api-Key: made-up"]},
+        {"body": '{"user":{"name":"ann","password":"made-up"}}'},
+        {"send": "AUTH made-up\r\nPING\r\n"},
+        {"files": {"redis.conf": "port 1\nrequirepass made-up\n"}},
+        {"files": {"app.yaml": "db:\n  password: made-up\n"}},
+    ],
+    ids=str,
+)
+def test_a_credential_in_a_setting_is_masked_there_and_in_logs(setting):
+    redactor = Redactor()
+    masked = redactor.settings(setting)
+    assert ("[secret" in str(masked), "made" in str(masked), "made" in redactor.text("got made-up")) == (True, False, False)
+    assert Redactor().settings(masked) == masked
+    assert comparable(masked, setting) == (setting, setting)
+
+
+@pytest.mark.parametrize("value", ['a "quoted" \\ one', "p@ss/w:rd+é", "secret", "${not.closed", "123456"])
+def test_every_form_of_a_value_is_replaced_once(value):
+    redactor = knowing(DB_PASSWORD=value)
+    for form in (value, quote(value, safe=""), json.dumps(value)[1:-1]):
+        assert redactor.text(redactor.text(f"<{form}>")) == "<[secret DB_PASSWORD]>"
+
+
+def test_ordinary_text_stays_readable(environment):
+    """Short values, switches, the names of members, exempted names and digits in longer numbers are kept."""
+    redactor = build_redactor(environment)
+    redactor.learn({"env": {"PIN_TOKEN": "123456", "PORT_SECRET": "5432", "USE_AUTH": "disabled"}})
+    text = b"postgres on 5432: pw disabled for customer, 600000 in /run/password at 0.123456 and 91234567 \xff"
+    assert redactor.data(text) == text
+
+
+def test_only_credentials_are_masked_in_an_environment(environment):
+    masked = build_redactor(environment).settings(environment)
+    assert "made-up" not in str(masked)
+    assert masked.vars == environment.vars | {"login": "[secret login]", "LICENSE": "[secret LICENSE]"}
+    assert {name for name, value in environment.members[0].env.items() if masked.members[0].env[name] != value} == {
+        "CACHE_PASSWORD",
+        "POSTGRES_PASSWORD",
+    }
+
+
+def test_a_recorded_environment_is_restored_from_its_file_and_options(environment):
+    masked = build_redactor(environment).settings(environment)
+    assert restore_environment(masked, {"login": "pw"}) == environment
+    with pytest.raises(CannotRun) as raised:
+        restore_environment(masked, {})
+    assert "--var login=" in raised.value.hint
+    Path(environment.path).unlink()
+    with pytest.raises(CannotRun) as raised:
+        restore_environment(masked, {"login": "pw"})
+    assert "--env" in raised.value.hint
+
+
+def test_a_change_beside_a_mask_is_still_a_difference():
+    first, second = comparable({"url": "http://u:[secret]@web/work"}, {"url": "http://u:made-up@web/easy"})
+    assert first != second
+
+
+def test_a_credential_changes_nothing_that_is_evaluated(tmp_path):
+    redactor = knowing(DB_PASSWORD="process", API_TOKEN="made-up")
+    redact = build_event_redactor(redactor)
+    died = ev.MemberDied(member="process", detail=ev.PROCESS_UNSTABLE)
+    assert redact(died) == died
+    assert redact(ev.DeployFailed(reason="bad made-up")) == ev.DeployFailed(reason="bad [secret API_TOKEN]")
+    (tmp_path / "file").write_text("made-up")
+    assert find_leaks(tmp_path, redactor.declared) == []
+
+
+def test_saved_credentials_are_private_and_lack_declared_secrets(tmp_path):
+    redactor, later = Redactor({"TOKEN": "declared"}), Redactor()
+    redactor.learn({"env": {"A_TOKEN": "declared", "B_TOKEN": "made-up"}})
+    save_credentials(tmp_path / "state", redactor)
+    load_credentials(tmp_path / "state", later)
+    assert later.credentials == {"made-up": "B_TOKEN"}
+    assert {path.stat().st_mode & 0o077 for path in tmp_path.rglob("*")} == {0}
+
+
+def test_a_suggested_command_reads_a_credential_from_the_shell():
+    command = format_command(["echo", "--var", "dsn=postgres://u:[secret]@db", "--var=tier=a b"])
+    ran = subprocess.run(["/bin/sh", "-c", command], env={"dsn": "x 'y"}, capture_output=True, text=True, check=True)
+    assert ran.stdout == "--var dsn=x 'y --var=tier=a b\n"
+
+
+def test_credentials_in_kubernetes_objects():
+    container = {
+        "image": "postgres:16",
+        "args": ["--token", "made-up-1"],
+        "env": [
+            {"name": "DB_PASSWORD", "value": "made-up-2"},
+            {"name": "POSTGRES_PASSWORD", "value": "postgres"},
+            {"name": "API_TOKEN", "valueFrom": {"configMapKeyRef": {"name": "settings", "key": "login"}}},
+            {"name": "LOGIN", "valueFrom": {"secretKeyRef": {"name": "db", "key": "a"}}},
+        ],
+    }
+    objects = [
+        {
+            "kind": "Secret",
+            "data": {"a": base64.b64encode(b"made-up-3").decode(), "b": "/w=="},
+            "stringData": {"c": "made-up-4"},
+        },
+        {"kind": "ConfigMap", "metadata": {"name": "settings"}, "data": {"login": "made-up-5", "tier": "largest"}},
+        {"kind": "StatefulSet", "spec": {"template": {"spec": {"containers": [container]}}}},
+    ]
+    learn_objects(redactor := Redactor(), objects)
+    assert "made-up" not in redactor.text("made-up-1 made-up-2 made-up-3 made-up-4 made-up-5")
+    assert redactor.text("postgres largest") == "postgres largest"
