@@ -10,7 +10,7 @@ defaults:
   modules: [leadership]
   steady_state: {for: 3s, indicators: [one-leader, availability]}
   spread: 2s # vary the injection time, so that runs hit different points between two heartbeats
-  rollback: {within: 20s, verify: [one-leader, availability]}
+  rollback: {within: 20s}
   guard_rails: [{indicator: availability, bad_for: 30s}]
 
 indicators:

@@ -7,7 +7,7 @@ defaults:
   severity: high
   modules: [leadership, transport]
   steady_state: {for: 2500ms, indicators: [one-leader, writes]}
-  rollback: {within: 20s, verify: [one-leader, writes]}
+  rollback: {within: 20s}
   guard_rails: [{indicator: writes, bad_for: 20s}]
 
 indicators:

@@ -9,7 +9,7 @@ defaults:
   modules: [leadership, clients]
   steady_state: {for: 2500ms, indicators: [one-leader, served, served-everywhere]}
   spread: 2s # vary the injection time, so that runs hit different points between two heartbeats
-  rollback: {within: 20s, verify: [one-leader, served-everywhere]}
+  rollback: {within: 20s}
   guard_rails: [{indicator: served, bad_for: 15s}]
 
 indicators:

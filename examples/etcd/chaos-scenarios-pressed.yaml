@@ -9,7 +9,7 @@ defaults:
   modules: [leadership, replication]
   steady_state: {for: 2500ms, indicators: [one-leader, writes]}
   spread: 2s # vary the injection time, so that runs hit different points between two heartbeats
-  rollback: {within: 30s, verify: [one-leader, writes]}
+  rollback: {within: 30s}
   guard_rails: [{indicator: writes, bad_for: 15s}]
 
 indicators:

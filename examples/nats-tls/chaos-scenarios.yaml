@@ -7,7 +7,7 @@ defaults:
   severity: high
   modules: [transport]
   steady_state: {for: 2s, indicators: [healthy]}
-  rollback: {within: 20s, verify: [healthy]}
+  rollback: {within: 20s}
 
 indicators:
   healthy:

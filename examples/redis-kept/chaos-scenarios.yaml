@@ -7,7 +7,7 @@ defaults:
   severity: high
   steady_state: {for: 2s, indicators: [writes, replicated], within: 15s}
   spread: 0s
-  rollback: {within: 30s, verify: [writes, replicated]}
+  rollback: {within: 30s}
 
 indicators:
   writes:
@@ -51,7 +51,7 @@ scenarios:
       - {fault: act, id: hand-over, target: {role: primary}, with: {name: switchover}}
     objectives:
       - {stay: writes, during: settle, tolerate: 1s}
-    rollback: {within: 30s, verify: [writes]} # the third server keeps replicating from the old primary
+    rollback: {within: 30s, may_stay_bad: [replicated]} # the third server keeps replicating from the old primary
 
   - id: writes-refused
     title: Writes are back a second after the primary was told to take them again

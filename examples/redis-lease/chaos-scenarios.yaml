@@ -7,7 +7,7 @@ defaults:
   severity: high
   steady_state: {for: 1s, indicators: [one-leader], within: 10s}
   spread: 1s # vary the injection time, so that runs hit different points between two lease renewals
-  rollback: {within: 30s, verify: [one-leader]}
+  rollback: {within: 30s}
 
 indicators:
   one-leader:

@@ -13,4 +13,4 @@ scenarios:
       - {fault: hung-restart, target: {count: 1}, hold: 3s}
     objectives:
       - {recover: answers, within: 20s, settle: 500ms}
-    rollback: {within: 20s, verify: [answers]}
+    rollback: {within: 20s}

@@ -7,7 +7,7 @@ defaults:
   severity: high
   modules: [leadership]
   steady_state: {for: 2s, indicators: [one-leader, writes]}
-  rollback: {within: 20s, verify: [one-leader]}
+  rollback: {within: 20s}
   guard_rails: [{indicator: writes, bad_for: 20s}]
 
 indicators:
@@ -35,7 +35,7 @@ scenarios:
       - members: ">= 3"
       - {indicator: one-leader, within: 10s}
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}
       - {recover: one-leader, within: 5s, disturbance: optional}
@@ -49,7 +49,7 @@ scenarios:
       A member that was frozen still believes that it leads. Once thawed it must learn otherwise: two leaders at once would be
       seen as a bad value after the revert.
     steps:
-      - {fault: pause, id: leader-freezes, target: {role: leader}, hold: 3s}
+      - {fault: pause, id: leader-freezes, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}
       - {recover: one-leader, within: 3s, disturbance: optional}

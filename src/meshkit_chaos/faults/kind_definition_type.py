@@ -178,6 +178,11 @@ class Fault:
         return next((other for name, other in self.instead if name in parameters), self)
 
     @property
+    def lasts(self) -> bool:
+        """Whether the fault stays active until a hold, a step or the rollback reverts it."""
+        return not (self.momentary or self.in_turn)
+
+    @property
     def excuses(self) -> bool:
         """Whether this fault may take its target down or make it unresponsive, so that such a state is expected."""
         return self.silences or self.may_end

@@ -14,14 +14,13 @@ from typing import Final, assert_never
 
 from msgspec import UNSET, structs
 
-from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.abort_and_crash_findings import outcome_of
 from meshkit_chaos.judge.chance_recoveries import account_for_chance
 from meshkit_chaos.judge.indicator_series import describe_bad_values, missing_metrics_hint, to_readings
-from meshkit_chaos.judge.injection_windows import find_injections
 from meshkit_chaos.judge.late_steps import injection_overrun
 from meshkit_chaos.judge.recovery_by_old_pods import account_for_old_pods, had_old_pods
+from meshkit_chaos.judge.recovery_by_revert import require_recovery_before_revert
 from meshkit_chaos.judge.recovery_start_points import (
     Origin,
     build_recovery_query,
@@ -54,8 +53,6 @@ from meshkit_chaos.text_formatting import (
 
 _PARTICULARS: Final = re.compile(r"[\d.]+m?s\b|^no result for [^:]*: ")
 """Matches durations and probed members, so that reasons that differ only in those are listed once."""
-
-HOLD_LONGER: Final = "hold the fault longer to see whether the system recovers by itself"
 
 
 def judge_recovery_time(
@@ -168,10 +165,8 @@ def _judge_origin(
         since, until = estimate.measurement.window
         values = describe_bad_values((point for point in points if point.start >= since and point.end <= until), indicator)
         result = structs.replace(result, hint="; ".join(filter(None, [values, result.hint])))
-    if objective.type.starts_at == "injection" and indicator.kind == "state" and result.verdict != "fail":
-        result = structs.replace(
-            result, sentence=result.sentence + _describe_recovery_by_revert(record, origin, estimate.measurement, readings)
-        )
+    if result.verdict == "pass" and objective.type.starts_at == "injection":
+        result = require_recovery_before_revert(result, record, origin.name, window_query, readings)
     if result.verdict == "pass" and origin.ready:
         query = build_recovery_query(record, objective, indicator, origin)
         if (result := account_for_old_pods(result, record, indicator, origin, query)).verdict == "pass":
@@ -370,22 +365,6 @@ def _describe_unbounded_recovery(indicator_name: str, origin: Origin, estimate: 
             )
         case _:
             assert_never(estimate.censored)
-
-
-def _describe_recovery_by_revert(record: Record, origin: Origin, measurement: Measurement, readings: Sequence[Reading]) -> str:
-    """Return a note if the indicator was still bad when the fault's revert began, or else an empty string.
-
-    In that case, it is unknown whether the system recovers by itself.
-    """
-    window = next((one for one in find_injections(record) if one.node == origin.name), None)
-    revert_start = window.revert_intended if window is not None else None
-    if window is None or revert_start is None or measurement.recovered is None or measurement.recovered[1] <= revert_start:
-        return ""
-    before = [one.state for one in readings if one.start >= origin.since and one.end <= revert_start and one.state != "unknown"]
-    if before[-1:] != ["bad"] or (window.fault in CATALOGUE and CATALOGUE[window.fault].momentary):
-        return ""
-    when = "but only after" if measurement.recovered[0] >= revert_start else "possibly only after"
-    return f", {when} the revert had started, {format_duration(revert_start - origin.begun)} after the injection; {HOLD_LONGER}"
 
 
 def _describe_first_recovery(first: MeasuredInterval | NoOutageSeen, last: Measurement) -> str:

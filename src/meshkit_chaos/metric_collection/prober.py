@@ -5,7 +5,7 @@ check returned a number. A member that stalls makes every check that was due mea
 
 A failure of the probe itself is no evidence about a member. The round then lists the member under ``failed``, without samples.
 
-While its indicator is bad, a probe runs up to ten times as often, which shows more exactly when the outage ended.
+With ``fixed_rate: false``, a probe runs up to ten times as often while its indicator is bad, which times the recovery better.
 """
 
 from __future__ import annotations
@@ -26,7 +26,6 @@ from meshkit_chaos.indicators.incomplete_probe_evaluation import (
     PROBE_MOST_DURATION,
 )
 from meshkit_chaos.metric_collection.overlapping_pods import HasOverlappingPods, OverlapRound
-from meshkit_chaos.metric_collection.rate_limit_detection import RateLimitDetector
 from meshkit_chaos.metric_collection.scraper import OnRound
 from meshkit_chaos.metric_collection.ticker import Ticker
 from meshkit_chaos.network.pausable_request_timeout import Stopwatch
@@ -121,7 +120,6 @@ class Prober:
         self._overlaps = overlaps
         self._preparation = 0
         """The recent time to set up one round's connections, in ns. A faster rate would overload a port-forward's servers."""
-        self._rate_limit = RateLimitDetector()
         self._last_sent: dict[str, int] = {}
         self._series = {member: _probe_series_labels(probe.name, member) for member in self._members}
 
@@ -148,9 +146,7 @@ class Prober:
             self._preparation,
             self._probe.timeout.ns // _MAX_ACCELERATED_CHECKS,
         )
-        if faster := enabled and interval < self._probe.every.ns and not self._rate_limit.exceeded:
-            self._rate_limit.note_acceleration(self._clock.monotonic_ns())
-        self._ticker.set_extra_interval(interval if faster else None)
+        self._ticker.set_extra_interval(interval if enabled and interval < self._probe.every.ns else None)
 
     def stop(self) -> None:
         """Start no new checks of the members. ``run`` returns once the outstanding results have arrived."""
@@ -221,7 +217,7 @@ class Prober:
         sent_at = began + round(stopwatch.preparing * 1e9)
         return _TimedResult(
             result=result,
-            doubt=stopwatch.inconclusive_reason(succeeded=result.ok) or self._rate_limit.explain(result, began),
+            doubt=stopwatch.inconclusive_reason(succeeded=result.ok),
             least=stopwatch.counted,
             most=stopwatch.elapsed,
             stalled=stopwatch.stalled,

@@ -114,7 +114,7 @@ class Sampler:
         self._fixed_rate |= {
             probe.name for probe in probes if isinstance(probe.check, CommandCheck | ReadyCheck | WorkloadCheck)
         }
-        self._fixed_rate |= {probe.name for probe in probes if probe.fixed_rate}
+        self._fixed_rate |= {probe.name for probe in probes if probe.fixed_rate is not False}
         self._external, self._annotator = external, annotator
         self._machine_sampler = MachineSampler(machine, clock=clock, on_round=self._on_round) if machine is not None else None
         if annotator is not None:

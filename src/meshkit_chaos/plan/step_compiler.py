@@ -17,6 +17,7 @@ from meshkit_chaos.faults import CATALOGUE, Fault
 from meshkit_chaos.faults.upgrade import UPGRADE, target_version
 from meshkit_chaos.plan.graph_node_types import AdjustNode, HoldNode, InjectNode, Node, RevertNode, UntilNode
 from meshkit_chaos.plan.target_selection import candidates_of, choose_targets, requested_target_count
+from meshkit_chaos.scenario.injection_to_slo_mapping import step_of
 from meshkit_chaos.scenario.model import (
     FaultStep,
     ParallelStep,
@@ -56,11 +57,6 @@ def compile_steps(steps: tuple[Step, ...], *, members: tuple[str, ...] = (), see
     compiler = _StepCompiler(members=members, seed=seed, upgraded_by_name=named)
     compiler.add_steps(steps, (), "")
     return tuple(compiler.nodes)
-
-
-def step_of(node: str) -> str:
-    """Return the id of the step that a plan node belongs to."""
-    return node.partition(".")[0]
 
 
 def seeded_jitter(limit: Duration, *, seed: int, node: str) -> Duration:
@@ -182,7 +178,7 @@ class _StepCompiler:
         last: Predecessors = ramped or (name,)
         if step.hold is not None:
             last = _ordered_union(self._add_hold(f"{name}.hold", (name,), step.hold), ramped)
-        elif fault is None or not (fault.momentary or fault.in_turn):
+        elif fault is None or fault.lasts:
             return last
         self.nodes.append(RevertNode(id=f"{name}.revert", after=last, injection=name))
         return (f"{name}.revert",)

@@ -12,7 +12,6 @@ from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID
 from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
 from meshkit_chaos.judge.final_environment_state import REPAIR_HINT, TORN_DOWN_HINT
 from meshkit_chaos.judge.machine_finding import MACHINE_RESOURCES_ID
-from meshkit_chaos.judge.recovery_objectives import HOLD_LONGER
 from meshkit_chaos.judge.verdict_and_finding_types import (
     EnvironmentName,
     Finding,
@@ -183,10 +182,7 @@ def explain_run_verdict(verdict: Verdict) -> str:
     held = sum(finding.about == "assumption" for finding in deciding)
     if (fault_free := next((finding for finding in deciding if finding.id == FAULT_FREE_ID), None)) is not None:
         return f"{format_count(met, 'objective')} met; {fault_free.sentence}"
-    passed = f"{format_count(met, 'objective')} met, {format_count(held, 'validity check')} passed"
-    if any(HOLD_LONGER in finding.sentence for finding in deciding):
-        return f"{passed}; the revert may have caused the recovery, so {HOLD_LONGER}"
-    return passed
+    return f"{format_count(met, 'objective')} met, {format_count(held, 'validity check')} passed"
 
 
 def format_repro_command(file: str, verdict: Verdict, env_option: str = "") -> str:

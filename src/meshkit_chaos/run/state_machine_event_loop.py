@@ -418,7 +418,7 @@ class Engine:
         self._has_undone_faults = True
         restores = self._executor.restores_versions and self._executor.versions.has_moved_members
         if restores and self._state.abort:  # the new version may be broken, so nothing waits for it
-            await self._conclude_verification(await self._restore_first_version(()), unstable=(), measured=False)
+            await self._conclude_verification(await self._restore_first_version(()), unstable=())
             return
         futile = self._state.deploys and self._state.left and self._executor.failed_starts.down  # the revert has waited already
         until = self._clock.monotonic_ns() + (0 if futile else self._plan.scenario.rollback.within.ns)
@@ -449,7 +449,7 @@ class Engine:
             differences = await self._restore_first_version(differences)
         elif futile and not differences:  # the last attempt to start a member may not have crashed yet
             differences = tuple(f"{member} did not start again" for member in sorted(self._executor.failed_starts.down))
-        await self._conclude_verification(differences, unstable=unstable, measured=not restores)
+        await self._conclude_verification(differences, unstable=unstable)
 
     async def _check_readiness_after_upgrade(self, until: int) -> None:
         if self._state.abort or not self._executor.upgrade_readiness.last_upgrade:
@@ -465,12 +465,13 @@ class Engine:
         is_recent = self._clock.monotonic_ns() < self._executor.failed_starts.watched_until
         return is_recent and not self._state.abort and not kind_of(self._plan.environment).virtual
 
-    async def _conclude_verification(self, differences: tuple[str, ...], *, unstable: tuple[str, ...], measured: bool) -> None:
-        """Record the result. ``measured`` is false if the members were restarted after the last samples."""
+    async def _conclude_verification(self, differences: tuple[str, ...], *, unstable: tuple[str, ...]) -> None:
+        """Record the result, and the roles that have moved in a persistent system."""
         if not (self._state.deploys or differences) and (self._executor.targeted_members or not self._state.abort):
             differences = unstable or await describe_crash_loops(self._environment, self._deaths.dead if self._deaths else ())
         if not self._state.deploys and not differences:
-            await self._note_lasting_effects(measured=measured)
+            for role, message in (await describe_moved_roles(self._environment, self._executor.first_holders)).items():
+                self.emit(ev.ProblemNoted(where=f"role {role}", message=message))
         self._verified_clean = not differences
         self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
 
@@ -559,16 +560,6 @@ class Engine:
             _, differences = await self._compare_with_fingerprint()
         if differences:
             self._append(ev.EnvironmentVerified(clean=False, differences=differences), sync=True)
-
-    async def _note_lasting_effects(self, *, measured: bool) -> None:
-        """Report how a persistent system still differs from before, although its faults are rolled back."""
-        for role, message in (await describe_moved_roles(self._environment, self._executor.first_holders)).items():
-            self.emit(ev.ProblemNoted(where=f"role {role}", message=message))
-        scenario = self._plan.scenario
-        for name in dict.fromkeys((*scenario.steady_state.indicators, *scenario.rollback.verify)):
-            if measured and self._collector.started and self._collector.live_indicators.last(name).state == "bad":
-                message = "it was still bad in its last sample after the rollback; if it stays bad, your system needs a repair"
-                self.emit(ev.ProblemNoted(where=f"indicator {name}", message=message))
 
     async def _start_exited_members(self) -> None:
         """Start the members that exited as the scenario allows, and restore sidecars. The verification reports any failure."""

@@ -183,7 +183,7 @@ class GuardRail(Struct, frozen=True, kw_only=True):
 class Rollback(Struct, frozen=True, kw_only=True):
     """The settings for reverting all faults at the end of a run: a timeout, and indicators that must be good afterwards.
 
-    The members' state is always verified as well.
+    ``verify`` includes the steady state's indicators, except those that may stay bad. The members' state is always verified.
     """
 
     within: Duration = Duration(30 * 10**9)

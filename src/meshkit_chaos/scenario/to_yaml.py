@@ -127,7 +127,11 @@ def _dump_scenario(scenario: Scenario) -> YamlMapping:
     keys["objectives"] = [_dump_objective(objective) for objective in scenario.objectives]
     rails = [{"indicator": rail.indicator, "bad_for": str(rail.bad_for)} for rail in scenario.guard_rails]
     rollback = _omit_default(str(field_default(Rollback.within)), within=str(scenario.rollback.within))
-    keys |= _omit_empty(guard_rails=rails, rollback=rollback | _omit_empty(verify=list(scenario.rollback.verify)))
+    if (verified := scenario.rollback.verify) != steady.indicators:
+        rollback |= _omit_empty(
+            verify=list(verified), may_stay_bad=[name for name in steady.indicators if name not in verified]
+        )
+    keys |= _omit_empty(guard_rails=rails, rollback=rollback)
     if scenario.repeats != Repeats():
         keys["repeats"] = {"up_to": scenario.repeats.up_to, "fail_at": scenario.repeats.fail_at}
     keys |= _omit_empty(
@@ -161,6 +165,7 @@ def _dump_indicator(indicator: Indicator) -> YamlMapping:
             keys = {"workload": check.workload, "measure": check.measure, "good": str(indicator.band)}
         else:
             keys["probe"] = _dump_check(check) | _dump_schedule(indicator.probe)
+            keys["probe"] |= {"fixed_rate": False} if indicator.probe.fixed_rate is False else {}
     keys |= _omit_default("state", kind=indicator.kind) | _omit_default("unknown", missing=indicator.missing)
     return keys | _omit_empty(description=indicator.description)
 

@@ -7,7 +7,7 @@ environment: ENVIRONMENT
 
 defaults:
   steady_state: {for: 2s, within: 20s, indicators: [one-leader, writes]}
-  rollback: {within: 20s, verify: [one-leader]}
+  rollback: {within: 20s}
   spread: 10s # vary the injection time within this window. Make it longer than your system's longest cycle, such as a lease.
 
 indicators:

@@ -334,6 +334,12 @@ _TABLE: Final = (
         "before it is written again, whereas a set shows every lost value.",
         bad="objectives: [{consistent: register}]", good="objectives: [{consistent: register}, {consistent: numbers}]",
     ),
+    Rule(
+        id="MC148", name="hold-under-limit", severity="warning",
+        reason="`converge` tests whether a system recovers while the fault is active. If the fault is reverted before the "
+        "limit, a run whose outage lasts until then is inconclusive.",
+        bad="hold: 2s  # with {converge: one-leader, within: 5s}", good="hold: 6s",
+    ),
     *OTHER_FILE_RULES,
 )  # fmt: skip
 

@@ -17,7 +17,7 @@ environment: {environment}
 
 defaults:
   steady_state: {{for: 3s, within: {steady_s}s, indicators: [{steady}]}}
-  rollback: {{within: {rollback_s}s, verify: [all-up]}}
+  rollback: {{within: {rollback_s}s}}
 
 indicators:
   all-up:

@@ -5,7 +5,7 @@ environment: simulated-mesh.yaml
 defaults:
   severity: high
   steady_state: {for: 1s, indicators: [one-leader]}
-  rollback: {within: 10s, verify: [one-leader]}
+  rollback: {within: 10s}
 
 indicators:
   one-leader: {promql: sum(etcd_server_is_leader), good: "== 1", description: exactly one member says that it leads}
@@ -22,7 +22,7 @@ scenarios:
     modules: [leadership]
     tags: [smoke]
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 6s}
     objectives:
       - {converge: one-leader, within: 5s}
 
@@ -31,7 +31,7 @@ scenarios:
     owner: control-plane
     modules: [leadership]
     steps:
-      - {fault: pause, id: leader-freezes, target: {role: leader}, hold: 4s}
+      - {fault: pause, id: leader-freezes, target: {role: leader}, hold: 6s}
     objectives:
       - {converge: one-leader, within: 5s}
 
@@ -71,6 +71,6 @@ scenarios:
     repeats: {up_to: 3, fail_at: 2}
     spread: 0s # no need to vary the injection time: this system has no lease or other cycle
     steps:
-      - {fault: pause, id: replica-freezes, target: {not_role: leader, count: 1}, hold: 2s}
+      - {fault: pause, id: replica-freezes, target: {not_role: leader, count: 1}, hold: 5s}
     objectives:
       - {converge: in-sync, within: 4s}

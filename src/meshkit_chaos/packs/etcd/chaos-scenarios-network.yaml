@@ -10,7 +10,7 @@ defaults:
   modules: [leadership, replication]
   steady_state: {for: 2500ms, indicators: [one-leader, writes]}
   spread: 2s # vary the injection time, so that runs hit different points between two heartbeats
-  rollback: {within: 20s, verify: [one-leader, writes]}
+  rollback: {within: 20s}
   invariants:
     - {always: one-at-most, tolerate: 2500ms} # a partitioned leader steps down after two election timeouts at most
   guard_rails: [{indicator: writes, bad_for: 15s}]

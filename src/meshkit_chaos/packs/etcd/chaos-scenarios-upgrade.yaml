@@ -8,7 +8,7 @@ defaults:
   severity: high
   modules: [replication]
   steady_state: {for: 2s, within: 20s, indicators: [one-leader]}
-  rollback: {within: 20s, verify: [one-leader, all-healthy]}
+  rollback: {within: 20s, verify: [all-healthy]}
 
 indicators:
   one-leader:

@@ -10,7 +10,7 @@ defaults:
   modules: [leadership]
   steady_state: {for: 2s, within: 20s, indicators: [one-leader, writes]}
   spread: 1s # vary the injection time, so that runs hit different points between two heartbeats
-  rollback: {within: 20s, verify: [one-leader, all-healthy]}
+  rollback: {within: 20s, verify: [all-healthy]}
   invariants:
     - {always: one-at-most, tolerate: 1s} # a leader that resumes steps down when it hears of its successor
 

@@ -8,7 +8,7 @@ defaults:
   owner: databases
   severity: high
   steady_state: {for: 4s, within: 40s, indicators: [writes, all-synced]}
-  rollback: {within: 90s, verify: [writes, all-synced]}
+  rollback: {within: 90s}
   invariants:
     - {always: one-at-most, tolerate: 1s} # the servers are not all sampled at the same instant
 

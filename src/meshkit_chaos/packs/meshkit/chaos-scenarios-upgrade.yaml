@@ -23,6 +23,7 @@ indicators:
         equals: ${member.name}
       every: 250ms
       timeout: 500ms
+      fixed_rate: false # measures a short overlap of two leaders more precisely
     promql: sum(probe_success{probe="one-leader"})
     good: "== 1"
     description: exactly one node says that it leads the control plane

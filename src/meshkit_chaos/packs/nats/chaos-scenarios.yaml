@@ -11,7 +11,7 @@ defaults:
   modules: [jetstream]
   steady_state: {for: 2s, within: 30s, indicators: [one-leader, writes]}
   spread: 2s # vary the injection time, so that runs hit different points between two heartbeats
-  rollback: {within: 30s, verify: [one-leader, writes]}
+  rollback: {within: 30s}
   invariants:
     - {always: one-at-most, tolerate: 2s} # a leader that resumes steps down when it hears of its successor
     - {consistent: messages}

@@ -7,7 +7,7 @@ defaults:
   owner: databases
   severity: high
   steady_state: {for: 4s, within: 40s, indicators: [writes, replicas]}
-  rollback: {within: 90s, verify: [writes, replicas]}
+  rollback: {within: 90s}
   invariants:
     - {consistent: rows, lose: 200ms} # replication is asynchronous, so a crash may lose the last commits
 

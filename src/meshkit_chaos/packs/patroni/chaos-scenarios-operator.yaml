@@ -29,7 +29,7 @@ scenarios:
     owner: databases
     severity: high
     steady_state: {for: 4s, within: 40s, indicators: [writes, replicas]}
-    rollback: {within: 90s, verify: [writes, replicas]}
+    rollback: {within: 90s}
     steps:
       - {fault: act, id: switchover, target: {role: primary}, with: {name: switchover}}
       - {wait: 10s}

@@ -8,7 +8,7 @@ defaults:
   owner: messaging
   severity: high
   steady_state: {for: 4s, within: 40s, indicators: [publish, one-leader, three-replicas]}
-  rollback: {within: 90s, verify: [publish, one-leader, three-replicas]}
+  rollback: {within: 90s}
   invariants:
     - {always: one-at-most, tolerate: 3s} # a leader that resumes steps down when it hears of its successor
 
@@ -75,7 +75,7 @@ scenarios:
     description: >-
       Nobody hears that a frozen node is gone: it is given up after `net_ticktime` (60 s), and a quarter of it more. When it thaws, Mnesia
       holds the mesh for partitioned, and `cluster_partition_handling` (ignore) decides whether anybody mends that: `autoheal` does.
-    rollback: {within: 90s, verify: [publish, three-replicas]} # an objective checks one-leader, so a policy can name that failure
+    rollback: {within: 90s, may_stay_bad: [one-leader]} # an objective checks one-leader, so a policy can name that failure
     steps:
       - {fault: pause, id: freeze, target: {role: leader}, hold: 80s}
     objectives:

@@ -20,7 +20,7 @@ tests:
     expect: {verdict: fail, objective: recover-kept}
   - scenario: primary-restarted
     world: {leader back after: 8s}
-    expect: {verdict: fail, objective: converge-writes}
+    expect: {verdict: fail, objective: recover-writes}
 
   - name: the primary that thaws becomes a replica at once
     scenario: primary-frozen

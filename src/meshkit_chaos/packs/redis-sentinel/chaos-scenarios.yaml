@@ -10,7 +10,7 @@ defaults:
   modules: [failover]
   steady_state: {for: 2s, within: 30s, indicators: [one-writer, kept]}
   spread: 1s # vary the injection time, so that runs hit different points between two Sentinel checks
-  rollback: {within: 30s, verify: [one-writer, kept, replicated]}
+  rollback: {within: 30s, verify: [replicated]}
   invariants:
     - {always: one-at-most, tolerate: 500ms} # a primary that resumes notices only then that it has no replicas
     - {consistent: numbers, lose: 100ms} # replication is asynchronous, so a crash may lose the last writes
@@ -132,7 +132,7 @@ scenarios:
     steps:
       - {fault: kill, id: crash, target: {role: primary}, hold: 500ms}
     objectives:
-      - {converge: writes, within: 6s}
+      - {recover: writes, within: 6s}
       - {recover: kept, within: 2s, disturbance: optional}
 
   - id: primary-frozen

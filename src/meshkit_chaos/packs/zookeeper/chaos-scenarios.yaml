@@ -10,7 +10,7 @@ defaults:
   modules: [quorum]
   steady_state: {for: 2s, within: 30s, indicators: [one-leader, writes]}
   spread: 1s # vary the injection time, so that runs hit different points between two ticks
-  rollback: {within: 60s, verify: [one-leader, all-serving]}
+  rollback: {within: 60s, verify: [all-serving]}
   invariants:
     - {always: one-at-most, tolerate: 2s} # a leader that resumes steps down when it finds its followers gone
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from meshkit_chaos.scenario.injection_to_slo_mapping import injections_evaluated_by
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.scenario.yaml_to_model.indicators import AnalysedIndicator
 from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft
@@ -38,6 +39,7 @@ def lint_objectives(draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicat
         _lint_fault_coverage(deciding, at, faultless=draft.scenario.quiet)
     _lint_duplicate_ids(draft.scenario.objectives, draft.objectives_at)
     faults = [placed.step.id for placed in draft.steps if isinstance(placed.step, FaultStep)]
+    _lint_holds(draft, faults)
     for objective, place in zip(draft.scenario.objectives, draft.objectives_at, strict=True):
         _lint_after(objective, faults, place)
         _lint_tolerance(objective, draft.scenario.steady_state.lasting, place)
@@ -102,6 +104,20 @@ def _lint_after(objective: Objective, faults: list[str], at: Location) -> None:
         known = f"fault steps: {', '.join(faults)}" if faults else "the scenario has no fault step"
         hint = at.suggest(objective.after, faults) or known
         at.child("after").report("MC102", f"`after` does not name a fault step: {objective.after!r}", hint=hint)
+
+
+def _lint_holds(draft: ScenarioDraft, faults: list[str]) -> None:
+    """Warn about each fault that is reverted before the limit of a ``converge`` objective that evaluates it."""
+    objectives, limits = draft.scenario.objectives, dict.fromkeys(faults, Duration(0))
+    for objective in objectives:
+        if objective.type.starts_at == "injection" and objective.within is not None and not objective.informational:
+            for fault in injections_evaluated_by(objective, objectives, faults):
+                limits[fault] = max(limits[fault], objective.within)
+    for placed in draft.steps:
+        if isinstance(step := placed.step, FaultStep) and step.hold is not None and step.hold < limits[step.id]:
+            message = f"the hold of {step.hold} is shorter than the `converge` limit of {limits[step.id]}"
+            hint = f"write more than {limits[step.id]}, or use `recover` if the outage is expected to last until the revert"
+            placed.at.child("hold").report("MC148", f"{message}, so the revert may end the outage", hint=hint)
 
 
 def _lint_measurable(objective: Objective, measured: AnalysedIndicator, at: Location) -> None:

@@ -62,9 +62,7 @@ class ProbeText(CheckText):
         "That status lags behind the member by up to several intervals of its health check."
     )
     every: PositiveDuration | None = optional_key(
-        "How often each member is probed. While the indicator is bad, probes run up to ten times as often, but at most every "
-        "50ms, unless a query reads a range of the probe's series. A `command` or `ready` check runs at most once per "
-        "second.",
+        "How often each member is probed. A `command` or `ready` check runs at most once per second.",
         default=field_default(Probe.every),
         examples=["100ms"],
     )
@@ -80,7 +78,9 @@ class ProbeText(CheckText):
         examples=["load"],
     )
     fixed_rate: bool | None = optional_key(
-        "Never probe more often than `every`. Set this if the endpoint is rate-limited or expensive.", default=False
+        "Set this to `false` to probe up to ten times as often while the indicator is bad, but at most every 50ms. Do so only "
+        "if the endpoint is cheap and has no rate limit.",
+        default=True,
     )
     need: Literal["any", "all", "majority"] | None = optional_key(
         "The number of members on which the probe must succeed for the indicator to be good. Omit it if `promql` reads the "
@@ -342,8 +342,14 @@ class RollbackText(StrictModel):
 
     within: PositiveDuration | None = optional_key("The timeout for rolling back all faults.", Rollback.within)
     verify: NameList | None = optional_key(
-        "Indicators that must be good after the rollback. The state of the members is always verified.",
-        as_list_field(Rollback.verify),
+        "Indicators that must be good after the rollback, in addition to those of `steady_state`. The state of the members is "
+        "always verified.",
+        examples=[["replicated"]],
+    )
+    may_stay_bad: NameList | None = optional_key(
+        "Indicators of `steady_state` that need not be good after the rollback, because the scenario ends in another state on "
+        "purpose.",
+        examples=[["replicated"]],
     )
 
 

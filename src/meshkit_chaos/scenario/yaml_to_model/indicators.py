@@ -348,9 +348,8 @@ def _build_probe(name: str, text: ProbeText, *, at: Location, context: LintConte
         at.child("every").report(
             "MC119", f"running {what} every {every} is too often; the shortest interval is {fastest}", hint=f"write {fastest}"
         )
-    return build_value(
-        Probe, text, name=name, check=check, every=every, timeout=text.timeout or every, fixed_rate=text.fixed_rate or UNSET
-    )
+    fixed_rate = False if text.fixed_rate is False else UNSET
+    return build_value(Probe, text, name=name, check=check, every=every, timeout=text.timeout or every, fixed_rate=fixed_rate)
 
 
 def lint_client_name(client: str, environment: EnvironmentDescription, *, at: Location) -> None:

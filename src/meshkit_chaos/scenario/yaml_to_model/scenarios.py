@@ -122,7 +122,9 @@ def build_scenario_draft(
         *(place("invariants").child(number) for number in invariants),
     )
     scenario = structs.replace(scenario, objectives=(*scenario.objectives, *invariants.values()))
-    uses = tuple(_find_indicator_uses(scenario, place, placed, objectives_at))
+    uses = tuple(
+        _find_indicator_uses(scenario, text.rollback or defaults.rollback or RollbackText(), place, placed, objectives_at)
+    )
     used = with_probe_dependencies((name for name, _ in uses), measured)
     indicators = tuple(found.indicator for name, found in measured.items() if name in used)
     complete = structs.replace(scenario, indicators=indicators)
@@ -154,6 +156,9 @@ def _build_scenario(text: ScenarioText, *, steps: tuple[Step, ...], shared: Defa
     defaults = {key: getattr(shared, key) for key in DefaultsText.DEFAULTABLE if getattr(text, key) is None}
     text = text.model_copy(update=defaults)
     radius = text.blast_radius or BlastRadiusText()
+    steady_state, rollback = _build_steady_state(text.steady_state), text.rollback or RollbackText()
+    restored = (name for name in steady_state.indicators if name not in (rollback.may_stay_bad or ()))
+    verified = tuple(dict.fromkeys((*(rollback.verify or ()), *restored)))
     return build_value(
         Scenario,
         text,
@@ -162,12 +167,12 @@ def _build_scenario(text: ScenarioText, *, steps: tuple[Step, ...], shared: Defa
         prerequisites=tuple(
             _build_prerequisite(prerequisite, position) for position, prerequisite in enumerate(text.prerequisites or (), 1)
         ),
-        steady_state=_build_steady_state(text.steady_state),
+        steady_state=steady_state,
         indicators=(),
         steps=steps,
         objectives=tuple(objective.value() for objective in text.objectives),
         guard_rails=tuple(GuardRail(indicator=rail.indicator, bad_for=rail.bad_for) for rail in text.guard_rails or ()),
-        rollback=build_value(Rollback, text.rollback or RollbackText()),
+        rollback=build_value(Rollback, rollback, verify=verified),
         repeats=build_value(Repeats, text.repeats or RepeatsText()),
         blast_radius=BlastRadius(members=radius.members, share=radius.share),
     )
@@ -262,7 +267,11 @@ def _build_ramp(text: RampText) -> Ramp:
 
 
 def _find_indicator_uses(
-    scenario: Scenario, locate: Callable[[str], Location], steps: list[LocatedStep], objectives_at: tuple[Location, ...]
+    scenario: Scenario,
+    rollback: RollbackText,
+    locate: Callable[[str], Location],
+    steps: list[LocatedStep],
+    objectives_at: tuple[Location, ...],
 ) -> Iterator[tuple[str, Location]]:
     """Yield the name and location of every reference to an indicator in a scenario."""
     for number, name in enumerate(scenario.steady_state.indicators):
@@ -280,5 +289,5 @@ def _find_indicator_uses(
             yield objective.indicator, at.child(objective.form)
     for number, rail in enumerate(scenario.guard_rails):
         yield rail.indicator, locate("guard_rails").child(number, "indicator")
-    for number, name in enumerate(scenario.rollback.verify):
-        yield name, locate("rollback").child("verify", number)
+    for key, names in (("verify", rollback.verify), ("may_stay_bad", rollback.may_stay_bad)):
+        yield from ((name, locate("rollback").child(key, number)) for number, name in enumerate(names or ()))

@@ -1,14 +1,18 @@
 """Assignment of a run's injections to the ``converge`` objectives that evaluate them, so that none is missed.
 
-The runner and the evaluator both use this, so they agree on how long each injection is observed.
+Lint, the runner and the evaluator all use this, so they agree on how long each injection is observed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from meshkit_chaos.plan.step_compiler import step_of
 from meshkit_chaos.slo import Objective
+
+
+def step_of(node: str) -> str:
+    """Return the id of the step that a plan node belongs to."""
+    return node.partition(".")[0]
 
 
 def injections_evaluated_by(objective: Objective, objectives: Sequence[Objective], injected: Sequence[str]) -> tuple[str, ...]:
