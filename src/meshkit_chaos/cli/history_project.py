@@ -27,7 +27,7 @@ from meshkit_chaos.report.text_escaping import one_line
 def project_command(name: str | None, history: str, artifacts: str | None, remote: str | None, form: str) -> int:
     """List the projects that share a history. With NAME, assign the history's existing results to that project.
 
-    The main area contains the records of earlier versions, which have no project. Unless you assign it, it belongs to the first
+    The main area contains the records that name no project. Unless you assign it, it belongs to the first
     project that writes to the history.
     """
     if remote is not None:
