@@ -49,6 +49,7 @@ def stall(delay: float, length: float) -> tuple[Trouble]:
 
 TWO = [fault("kill", hold=2), {"wait": 1}, fault("kill", "b", "node-2", hold=2)]
 THRICE = [{"repeat": 3, "steps": [fault("kill", hold=0.5), {"wait": 0.8}]}]
+THRICE_HELD = [{"repeat": 3, "steps": [fault("kill", hold=1.8), {"wait": 0.8}]}]
 ROLLING = [{"fault": "rolling-restart", "id": "a", "target": {"share": "100%"}, "with": {"pause": 0.6}}]
 HELD = [fault("kill", hold=25)]
 FLAPS = {"flaps": "allowed"}
@@ -57,7 +58,11 @@ EXAMPLES = {
     "two kills": (case(TWO, within("converge", 4), outage(0, 0, 1), outage(1, 0, 1)), "pass"),
     "two kills, the second slow": (case(TWO, within("converge", 4), outage(0, 0, 1), outage(1, 0, 5)), "fail"),
     "still down at the second kill": (case(TWO, within("converge", 4), outage(0, 0, 5), outage(1, 0, 1)), "fail"),
-    "repeated kills": (case(THRICE, within("converge", 2), *(outage(number, 0, 1) for number in range(3))), "pass"),
+    "repeated kills": (case(THRICE_HELD, within("converge", 2), *(outage(number, 0, 1) for number in range(3))), "pass"),
+    "outages until the revert": (
+        case(THRICE, within("converge", 2), *(outage(number, 0, 1) for number in range(3))),
+        "inconclusive",
+    ),
     "recovery from the first of two": (case(TWO, within("recover", 2, after="a"), outage(0, 0, 1), outage(1, 0, 3)), "pass"),
     "broken for good by the second": (
         case(TWO, within("recover", 2, after="a"), outage(0, 0, 1), outage(1, 0, math.inf)),

@@ -35,7 +35,7 @@ EXAMPLES = {
     "an outage before a late acknowledgement": (EARLY_OUTAGE, 0, 1.8, ("fail", "inconclusive")),
     "an outage while pings time out": (EARLY_OUTAGE, 0, 3, ("fail", "inconclusive")),
     "no outage": (replace(EARLY_OUTAGE, outages=()), 0, 1.5, ("pass", "pass")),
-    "a late revert": (BAD_UNTIL_REVERT, 1.5, 1.5, ("pass", "inconclusive")),
+    "a late revert": (BAD_UNTIL_REVERT, 1.5, 1.5, ("inconclusive", "inconclusive")),
     "a late revert and a long outage": (replace(BAD_UNTIL_REVERT, outages=(outage(0, 0, 12),)), 1.5, 0.5, ("fail", "fail")),
 }
 

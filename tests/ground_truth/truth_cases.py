@@ -118,7 +118,7 @@ class Case:
     def _indicator(self) -> dict[str, Any]:
         if self.source == "probe":
             probe = {"http": {"url": f"{URL}/health"}, "every": self.interval, "timeout": self.timeout, "need": self.need}
-            return {"probe": probe}
+            return {"probe": probe | {"fixed_rate": self.seed % 2 == 1}}
         if self.counter:
             return {"promql": "member_events_total", "kind": "event", "good": BANDS[self.counter]}
         query, need = RULE if self.rule_every else "sum(member_ok)", NEEDS[self.need]

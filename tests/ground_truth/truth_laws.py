@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import Any
 
 from truth_cases import Case
-from truth_oracle import Expected, Injection, Span, Truth, expected, merged, must_fail
+from truth_oracle import Expected, Injection, Span, Truth, expected, merged, must_fail, needed_revert
 
 LEAST_DECIDED = 0.99
 
@@ -102,8 +102,14 @@ class Tally:
                 self.counts["missed by more than the trouble"] += 1
                 if (found := result.finding(objective["id"]))["verdict"] != "fail":
                     self.wrong.append(f"seed {case.seed}: {objective['id']} had to fail: {found['sentence']}")
-        if verdict == "fail" and all(result.finding(name)["verdict"] != "fail" for name in expectations):
+        for objective in case.objectives if result.truth and not case.troubles and not case.counter else ():
+            if result.finding(objective["id"])["verdict"] == "pass" and needed_revert(objective, case.objectives, result.truth):
+                self.wrong.append(f"seed {case.seed}: {objective['id']} passed although its outage lasted until the revert")
+        failed = [name for name in (*expectations, "verify-ok") if result.finding(name)["verdict"] == "fail"]
+        if verdict == "fail" and not failed:
             self.wrong.append(f"seed {case.seed}: the run failed although no objective did")
+        if "verify-ok" in failed and result.truth and all(end < result.truth.watched_until for _, end in result.truth.outages):
+            self.wrong.append(f"seed {case.seed}: the verification failed although the system had recovered")
         if not case.troubles and all(one.clear for one in expectations.values()):
             self.counts["clear"] += 1
             if verdict not in {"pass", "fail"}:

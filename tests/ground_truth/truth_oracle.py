@@ -75,7 +75,7 @@ def expected(objective: Objective, others: Sequence[Objective], truth: Truth) ->
     if len(verdicts) > 1:
         return Expected(None)
     passes = verdicts.pop()
-    if passes and _left_open(objective, others, truth):
+    if passes and (_left_open(objective, others, truth) or _recovered_near_revert(objective, others, truth)):
         return Expected(passes)
     robust = all(_in_time(objective, others, truth, margin) == passes for margin in (-far, far))
     return Expected(passes, robust and _visible(objective, others, truth))
@@ -99,6 +99,27 @@ def must_fail(objective: Objective, others: Sequence[Objective], truth: Truth, t
         for _, origin, end, _ in _windows(objective, others, truth)
         for start, stop in shortened.outages
     )
+
+
+def needed_revert(objective: Objective, others: Sequence[Objective], truth: Truth) -> bool:
+    """Whether a ``converge`` objective must not pass, because an outage clearly lasted until the revert of its fault."""
+    if "converge" not in objective or objective["flaps"] == "allowed" or not _can_be_sampled(truth):
+        return False
+    windows = zip(_measured_from(objective, others, truth), _windows(objective, others, truth), strict=True)
+    return any(
+        not one.restart and one.undo < min(end, origin + objective["within"]) and _bad_before(truth, one.undo + truth.slack)
+        for one, (_, origin, end, _) in windows
+    )
+
+
+def _recovered_near_revert(objective: Objective, others: Sequence[Objective], truth: Truth) -> bool:
+    """Whether the samples may be unable to show that a ``converge`` objective was met before the revert of its fault."""
+    margin = 2 * truth.period + truth.slack + truth.injecting
+    for one in _measured_from(objective, others, truth) if "converge" in objective else ():
+        stops = [stop for start, stop in truth.outages if start < one.undo and stop > one.at]
+        if not one.restart and max([one.at, *stops]) + margin + objective["settle"] * (len(stops) > 1) > one.undo:
+            return True
+    return False
 
 
 def merged(spans: Iterable[Span]) -> tuple[Span, ...]:

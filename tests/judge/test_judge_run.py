@@ -420,14 +420,12 @@ def test_a_relapse_that_the_revert_caused_is_not_counted_as_convergence() -> Non
     assert judge(blip(60 * S).record()).verdict == "fail"
 
 
-@pytest.mark.parametrize(("fault", "said"), [("kill", True), ("restart", False)])
-def test_momentary_fault_gets_no_longer_hold_advice(fault: str, said: bool) -> None:
+@pytest.mark.parametrize(("fault", "verdict"), [("kill", "inconclusive"), ("restart", "pass")])
+def test_a_momentary_fault_has_no_revert_that_ends_the_outage(fault: str, verdict: str) -> None:
     """A restart cannot be held for longer, so the finding does not attribute the recovery to the revert."""
     objective = structs.replace(CONVERGE, within=Duration(9 * S))
     late = SyntheticRun(objectives=(objective,), series={"is_leader": leader_killed(5 * S)}, fault=fault, settle_end=20 * S)
-    assert (
-        "only after the revert had started, 4 s after the injection" in get_finding(judge(late.record()), "converges").sentence
-    ) == said
+    assert get_finding(judge(late.record()), "converges").verdict == verdict
 
 
 def test_a_relapse_while_the_fault_is_held_counts(golden) -> None:

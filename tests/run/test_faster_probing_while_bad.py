@@ -1,4 +1,4 @@
-"""Tests that a probe runs more often while its indicator is bad, which gives a verdict for recoveries near the limit."""
+"""With ``fixed_rate: false``, a probe runs more often while its indicator is bad, which decides recoveries near the limit."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ PROBED = """
       every: 500ms
       timeout: 500ms
       need: any
+      fixed_rate: false
 """
 RANGE_INDICATOR = """
   mostly: {promql: 'avg_over_time(probe_success{probe="writes", member="node-1"}[2s])', good: ">= 0"}

@@ -15,7 +15,10 @@ from meshkit_chaos.run_journal.stored_run_reader import read_record
 INDICATORS = virtual_runs.INDICATORS + '  at-most-one: {promql: sum(etcd_server_is_leader), good: "<= 1"}\n'
 KILL = "[{fault: kill, target: {role: leader}, hold: 1s}]"
 SCENARIOS = {
-    "converge": {"steps": KILL, "objectives": "[{converge: one-leader, within: 5s}]"},
+    "converge": {
+        "steps": "[{fault: kill, target: {role: leader}, hold: 5s}]",
+        "objectives": "[{converge: one-leader, within: 5s}]",
+    },
     "recover": {"steps": KILL, "objectives": "[{recover: one-leader, within: 5s}]"},
     "restart": {
         "steps": "[{fault: restart, target: {role: leader}}]",

@@ -255,7 +255,7 @@ def test_an_environment_that_never_answers_again_is_dirty(tmp_path: Path) -> Non
 def test_baseline_that_lint_accepts_is_long_enough(tmp_path: Path, baseline: str, held: bool) -> None:
     """A baseline needs two full rounds and starts in the middle of one, so lint requires three sampling intervals."""
     lab = ENVIRONMENT.replace("every: 200ms", "every: 1s")
-    text = scenario_file_text().replace("for: 1s", f"for: {baseline}")
+    text = scenario_file_text().replace("for: 1s", f"for: {baseline}").replace("hold: 3s", "hold: 5s")
     problems = load_scenarios(text.encode(), path="x.yaml", environment=parse_test_environment(lab)).problems
     assert [problem.hint for problem in problems] == ([] if held else ["write at least 3s"])
     checked = run_virtual(tmp_path / "run", text, environment=lab).record.first(ev.SteadyStateChecked)

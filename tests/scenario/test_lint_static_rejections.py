@@ -38,36 +38,36 @@ CUSTOM_ACTIONS = """named_levers:
 """
 SCRAPED = "{promql: sum(is_leader), good: '== 1'}"
 PROBED = '{probe: {tcp: {address: "${member.host}:${member.port.client}"}}}'
-BLOCK = "{fault: port-blocked, target: {count: 1}, with: {port: PORT}, hold: 3s}"
-CUT = "{fault: partition, target: {count: 1}, with: {peers: PEER}, hold: 3s}"
-KILL = "{fault: kill, target: {count: 1}, hold: 3s}"
+BLOCK = "{fault: port-blocked, target: {count: 1}, with: {port: PORT}, hold: 5s}"
+CUT = "{fault: partition, target: {count: 1}, with: {peers: PEER}, hold: 5s}"
+KILL = "{fault: kill, target: {count: 1}, hold: 5s}"
 
 REJECTED = {
-    "no such fault": (SIMULATED, SCRAPED, "{fault: kil, target: {count: 1}, hold: 3s}"),
-    "no network": (PROCESSES, PROBED, "{fault: latency, target: {count: 1}, with: {delay: 1s}, hold: 3s}"),
-    "no list of members": (PROCESSES, PROBED, "{fault: membership-surge, target: {count: 1}, hold: 3s}"),
-    "no command for it": (ATTACHED, SCRAPED, "{fault: pause, target: {count: 1}, hold: 3s}"),
+    "no such fault": (SIMULATED, SCRAPED, "{fault: kil, target: {count: 1}, hold: 5s}"),
+    "no network": (PROCESSES, PROBED, "{fault: latency, target: {count: 1}, with: {delay: 1s}, hold: 5s}"),
+    "no list of members": (PROCESSES, PROBED, "{fault: membership-surge, target: {count: 1}, hold: 5s}"),
+    "no command for it": (ATTACHED, SCRAPED, "{fault: pause, target: {count: 1}, hold: 5s}"),
     "nothing tells that it bit": (ATTACHED, SCRAPED, "{fault: restart, target: {count: 1}}"),
-    "no such role": (SIMULATED, SCRAPED, "{fault: kill, target: {role: king}, hold: 3s}"),
-    "no such member": (SIMULATED, SCRAPED, "{fault: kill, target: {names: [n-4]}, hold: 3s}"),
-    "too many at once": (SIMULATED, SCRAPED, "{fault: kill, target: {count: 2}, hold: 3s}"),
+    "no such role": (SIMULATED, SCRAPED, "{fault: kill, target: {role: king}, hold: 5s}"),
+    "no such member": (SIMULATED, SCRAPED, "{fault: kill, target: {names: [n-4]}, hold: 5s}"),
+    "too many at once": (SIMULATED, SCRAPED, "{fault: kill, target: {count: 2}, hold: 5s}"),
     "too many in the end": (SIMULATED, SCRAPED, "{fault: kill, target: {count: 1}}, " + KILL),
     "no member is left on the other side": (
         SIMULATED,
         SCRAPED,
-        "{fault: partition, target: {count: 1}, with: {bridges: 2}, hold: 3s}",
+        "{fault: partition, target: {count: 1}, with: {bridges: 2}, hold: 5s}",
     ),
     "another certificate already": (
         SIMULATED,
         SCRAPED,
-        "{fault: certificate-expired, id: a, target: {names: [n-1]}}, {fault: wrong-name, target: {names: [n-1]}, hold: 3s}",
+        "{fault: certificate-expired, id: a, target: {names: [n-1]}}, {fault: wrong-name, target: {names: [n-1]}, hold: 5s}",
     ),
     "a disk that small": (
         PROCESSES + "disk: 64mb\n",
         PROBED,
-        "{fault: disk-full, target: {count: 1}, with: {left: 64mb}, hold: 3s}",
+        "{fault: disk-full, target: {count: 1}, with: {left: 64mb}, hold: 5s}",
     ),
-    "it is not held": (SIMULATED, SCRAPED, "{fault: kill, id: a, target: {count: 1}, hold: 3s}, {revert: a}"),
+    "it is not held": (SIMULATED, SCRAPED, "{fault: kill, id: a, target: {count: 1}, hold: 5s}, {revert: a}"),
     "too many steps": (SIMULATED, SCRAPED, KILL + ", {repeat: 1000, steps: [{wait: 1ms}, {wait: 1ms}]}"),
     "nothing to read from": (PROCESSES, SCRAPED, KILL),
     "nothing to read whether members are up from": (PROCESSES, "{promql: sum(up), good: '== 3'}", KILL),
@@ -76,15 +76,15 @@ REJECTED = {
         SCRAPED,
         KILL,
     ),
-    "no clocks of their own": (PROCESSES, PROBED, "{fault: clock-jump, target: {count: 1}, with: {by: 1h}, hold: 3s}"),
-    "no such dependency": (PROCESSES, PROBED, "{fault: kill, target: {dependency: store}, hold: 3s}"),
+    "no clocks of their own": (PROCESSES, PROBED, "{fault: clock-jump, target: {count: 1}, with: {by: 1h}, hold: 5s}"),
+    "no such dependency": (PROCESSES, PROBED, "{fault: kill, target: {dependency: store}, hold: 5s}"),
     "no such port": (PROCESSES + "network: isolated\n", PROBED, BLOCK.replace("PORT", "peer")),
     "no such peer": (PROCESSES + "network: isolated\n", PROBED, CUT.replace("PEER", "n-7")),
-    "no such lever": (PROCESSES + CUSTOM_ACTIONS, PROBED, "{fault: lever, target: {count: 1}, with: {name: drain}, hold: 3s}"),
+    "no such lever": (PROCESSES + CUSTOM_ACTIONS, PROBED, "{fault: lever, target: {count: 1}, with: {name: drain}, hold: 5s}"),
     "a lever without an undo": (
         PROCESSES + CUSTOM_ACTIONS,
         PROBED,
-        "{fault: lever, target: {count: 1}, with: {name: moved}, hold: 3s}",
+        "{fault: lever, target: {count: 1}, with: {name: moved}, hold: 5s}",
     ),
     "an act with one": (PROCESSES + CUSTOM_ACTIONS, PROBED, "{fault: act, target: {count: 1}, with: {name: drained}}"),
     "a command in a simulation": (SIMULATED, "{probe: {command: [check]}}", KILL),
@@ -131,7 +131,7 @@ def test_scenario_that_passes_lint_can_be_planned(environment: str, indicator: s
 )
 def test_fault_unsupported_when_attached_gets_a_useful_hint(fault: str, where: str, golden) -> None:
     """The hint names the setting that provides the fault, and does not suggest an action that the grammar rejects."""
-    environment, text = build_environment_and_scenario(ATTACHED, SCRAPED, f"{{fault: {fault}, target: {{count: 1}}, hold: 3s}}")
+    environment, text = build_environment_and_scenario(ATTACHED, SCRAPED, f"{{fault: {fault}, target: {{count: 1}}, hold: 5s}}")
     (problem,) = load_scenarios(text, path="x.yaml", environment=environment, find_rejections=find_static_rejections).errors
     assert "`levers`" not in problem.hint
     assert problem.hint == golden
@@ -159,17 +159,17 @@ N1, N2 = "names: [n-1]", "names: [n-1, n-2]"
 @pytest.mark.parametrize(
     ("steps", "radius", "said"),
     [
-        (f"{{fault: kill, target: {{{N1}}}}}, {{fault: pause, target: {{{N1}}}, hold: 2s}}", 1, "n-1 is already down"),
-        (f"{{fault: pause, target: {{{N1}}}}}, {{fault: kill, target: {{{N1}}}, hold: 2s}}", 2, "n-1 is already frozen"),
+        (f"{{fault: kill, target: {{{N1}}}}}, {{fault: pause, target: {{{N1}}}, hold: 5s}}", 1, "n-1 is already down"),
+        (f"{{fault: pause, target: {{{N1}}}}}, {{fault: kill, target: {{{N1}}}, hold: 5s}}", 2, "n-1 is already frozen"),
         (f"{{repeat: 2, steps: [{{fault: kill, target: {{{N1}}}}}]}}", 2, "n-1 is already down"),
-        (f"{{fault: kill, target: {{{N2}}}}}, {{fault: stop, target: {{{N1}}}, hold: 2s}}", 2, "n-1 is already down"),
-        (f"{{fault: kill, target: {{{N1}}}}}, {{fault: pause, target: {{{N2}}}, hold: 2s}}", 2, ""),
-        (f"{{fault: kill, id: a, target: {{{N1}}}}}, {{revert: a}}, {{fault: pause, target: {{{N1}}}, hold: 2s}}", 1, ""),
-        (f"{{fault: kill, target: {{{N1}}}}}, {{fault: latency, target: {{{N1}}}, with: {{delay: 1s}}, hold: 2s}}", 1, ""),
-        (f"{{fault: kill, target: {{{N1}}}}}, {{fault: kill, target: {{count: 1}}, hold: 2s}}", 1, "2 members exceed"),
-        (f"{{fault: kill, target: {{count: 1}}}}, {{fault: kill, target: {{{N1}}}, hold: 2s}}", 1, "2 members exceed"),
-        (f"{{fault: kill, target: {{{N1}}}}}, {{fault: stop, target: {{{N2}, count: 2}}, hold: 2s}}", 2, "n-1 is already down"),
-        ("{fault: kill, target: {share: 100%}}, {fault: pause, target: {count: 1}, hold: 2s}", 3, "n-3 are already down"),
+        (f"{{fault: kill, target: {{{N2}}}}}, {{fault: stop, target: {{{N1}}}, hold: 5s}}", 2, "n-1 is already down"),
+        (f"{{fault: kill, target: {{{N1}}}}}, {{fault: pause, target: {{{N2}}}, hold: 5s}}", 2, ""),
+        (f"{{fault: kill, id: a, target: {{{N1}}}}}, {{revert: a}}, {{fault: pause, target: {{{N1}}}, hold: 5s}}", 1, ""),
+        (f"{{fault: kill, target: {{{N1}}}}}, {{fault: latency, target: {{{N1}}}, with: {{delay: 1s}}, hold: 5s}}", 1, ""),
+        (f"{{fault: kill, target: {{{N1}}}}}, {{fault: kill, target: {{count: 1}}, hold: 5s}}", 1, "2 members exceed"),
+        (f"{{fault: kill, target: {{count: 1}}}}, {{fault: kill, target: {{{N1}}}, hold: 5s}}", 1, "2 members exceed"),
+        (f"{{fault: kill, target: {{{N1}}}}}, {{fault: stop, target: {{{N2}, count: 2}}, hold: 5s}}", 2, "n-1 is already down"),
+        ("{fault: kill, target: {share: 100%}}, {fault: pause, target: {count: 1}, hold: 5s}", 3, "n-3 are already down"),
     ],
 )
 def test_blast_radius_counts_members_not_faults(steps: str, radius: int, said: str) -> None:

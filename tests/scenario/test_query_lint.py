@@ -29,7 +29,7 @@ scenarios:
   - id: one-down
     title: x
     steady_state: {for: 2s, indicators: [watched]}
-    steps: [{fault: kill, target: {count: 1}, hold: 1s}]
+    steps: [{fault: kill, target: {count: 1}, hold: 2m}]
     objectives: [{converge: watched, within: 20s}]
 """
 PAGE = ExportedSeries.from_labels(

@@ -28,7 +28,7 @@ indicators:
 SCENARIO_TEMPLATE = """
   - id: %s
     title: x
-    steps: [{fault: kill, target: {count: 1}, hold: 1s}]
+    steps: [{fault: kill, target: {count: 1}, hold: 2m}]
     objectives: [{converge: a, within: 5s}]
 """
 
@@ -120,7 +120,7 @@ def test_default_ids_are_the_kind_and_the_position() -> None:
     """A step without an id is named by its kind and its position among all steps, including those in branches."""
     steps = "[{wait: 1s}, {fault: kill, target: {}}, {parallel: [{wait: 1s}, [{fault: pause, target: {}}]]}, {revert: fault-2}]"
     body = (
-        SCENARIO_TEMPLATE.replace("[{fault: kill, target: {count: 1}, hold: 1s}]", steps) % "x"
+        SCENARIO_TEMPLATE.replace("[{fault: kill, target: {count: 1}, hold: 2m}]", steps) % "x"
         + "    blast_radius: {members: 2}\n"
     )
     loaded = load(HEAD + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:" + body)
@@ -198,7 +198,7 @@ def test_parameters_follow_the_catalogue(golden) -> None:
 def many_scenarios_yaml(count: int) -> bytes:
     body = "".join(
         f"  - {{id: s-{number}, title: One of many, steady_state: {{for: 2s, indicators: [a]}},\n"
-        f"     steps: [{{fault: kill, id: k, target: {{role: leader}}, hold: 4s}}, {{wait: 1s}}],\n"
+        f"     steps: [{{fault: kill, id: k, target: {{role: leader}}, hold: 6s}}, {{wait: 1s}}],\n"
         f"     objectives: [{{converge: a, within: 5s}}, {{recover: a, within: 5s}}]}}\n"
         for number in range(count)
     )
@@ -211,7 +211,7 @@ def test_syntax_problems_are_capped_but_semantic_ones_are_not(count: int) -> Non
     data = many_scenarios_yaml(count)
     documents = (
         (data, 0),
-        (data.replace(b"hold: 4s", b"hold: 4"), 201),
+        (data.replace(b"hold: 6s", b"hold: 6"), 201),
         (data.replace(b"converge: a", b"converge: b"), count),
     )
     for text, problems in documents:

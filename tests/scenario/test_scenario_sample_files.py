@@ -28,7 +28,7 @@ scenarios:
   - id: leader-killed
     title: Shards move
     steady_state: {for: 2s, indicators: [shards]}
-    steps: [{fault: kill, target: {count: 1}, hold: 3s}]
+    steps: [{fault: kill, target: {count: 1}, hold: 5s}]
     objectives: [{converge: shards, within: 5s}]
 """
 BAD = sorted((HERE / "bad").glob("*.yaml"))

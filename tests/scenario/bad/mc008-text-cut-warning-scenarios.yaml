@@ -6,5 +6,5 @@ scenarios:
     title: Writes go on, see #4711
     owner: mesh-team  # a comment has a blank
     steady_state: {for: 2s, indicators: [one-leader]}
-    steps: [{fault: kill, target: {role: leader}, hold: 4s}]
+    steps: [{fault: kill, target: {role: leader}, hold: 5s}]
     objectives: [{converge: one-leader, within: 5s}]

@@ -10,7 +10,7 @@ scenarios:
     tags: [smoke, Nightly]
     modules: [leadership]
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}
   - id: leader-killed-2
@@ -19,7 +19,7 @@ scenarios:
     tags: [nightly]
     modules: [Leadership]
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}
   - id: leader-killed-3
@@ -28,6 +28,6 @@ scenarios:
     tags: [night-ly]
     modules: [leader ship, leader_ship]
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}

@@ -6,7 +6,7 @@ scenarios:
     title: A killed leader is replaced
     steady_state: {for: 2s, indicators: [one-leadr]}
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
       - {until: one-leaders, timeout: 5s}
     prerequisites: [{indicator: a-leader}]
     guard_rails: [{indicator: onel-eader, bad_for: 5s}]

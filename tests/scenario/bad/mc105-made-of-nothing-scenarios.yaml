@@ -6,6 +6,6 @@ scenarios:
     title: A killed leader is replaced
     steady_state: {for: 2s, indicators: [one-leader]}
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}

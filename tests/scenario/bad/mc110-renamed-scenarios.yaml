@@ -8,20 +8,20 @@ scenarios:
     was: leader-killed
     title: A killed leader is replaced
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}
   - id: leader-lost
     was: leader-crashed
     title: A lost leader is replaced
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}
   - id: leader-gone
     was: leader-crashed
     title: A gone leader is replaced
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}

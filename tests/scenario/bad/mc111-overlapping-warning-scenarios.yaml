@@ -6,9 +6,9 @@ scenarios:
     title: A killed leader is replaced
     steady_state: {for: 2s, indicators: [one-leader]}
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
       - parallel:
-          - {fault: pause, target: {count: 1}, hold: 1s}
-          - {fault: pause, target: {count: 1}, hold: 1s}
+          - {fault: pause, target: {count: 1}, hold: 5s}
+          - {fault: pause, target: {count: 1}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}

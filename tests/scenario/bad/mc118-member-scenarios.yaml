@@ -6,7 +6,7 @@ scenarios:
     title: A killed leader is replaced
     steady_state: {for: 2s, indicators: [one-leader]}
     steps:
-      - {fault: kill, id: leader-dies, target: {names: [etcd-1, etcd-10, etcd-1]}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {names: [etcd-1, etcd-10, etcd-1]}, hold: 5s}
     blast_radius: {members: 3}
     objectives:
       - {converge: one-leader, within: 5s}

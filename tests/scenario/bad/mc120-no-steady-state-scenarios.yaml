@@ -5,6 +5,6 @@ scenarios:
   - id: leader-killed
     title: A killed leader is replaced
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}

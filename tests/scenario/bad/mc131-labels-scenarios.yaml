@@ -8,5 +8,5 @@ scenarios:
   - id: leader-killed
     title: A killed leader is replaced
     steady_state: {for: 2s, indicators: [shards, lost, lag]}
-    steps: [{fault: kill, target: {role: leader}, hold: 3s}]
+    steps: [{fault: kill, target: {role: leader}, hold: 5s}]
     objectives: [{converge: shards, within: 5s}]

@@ -10,6 +10,6 @@ scenarios:
     title: Writes go on
     steady_state: {for: 2s, indicators: [writes, everything]}
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: writes, within: 5s}

@@ -9,6 +9,6 @@ scenarios:
     title: There is a token
     steady_state: {for: 2s, indicators: [token]}
     steps:
-      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 4s}
+      - {fault: kill, id: leader-dies, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: token, within: 5s}

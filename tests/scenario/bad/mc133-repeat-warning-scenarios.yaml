@@ -7,7 +7,7 @@ scenarios:
     steady_state: {for: 2s, indicators: [one-leader]}
     blast_radius: {members: 2}
     steps:
-      - {repeat: 3, every: 2s, steps: [{fault: kill, target: {role: leader}, hold: 4s}]}
+      - {repeat: 3, every: 2s, steps: [{fault: kill, target: {role: leader}, hold: 5s}]}
       - {repeat: 1, steps: [{wait: 1s}]}
     objectives:
       - {converge: one-leader, within: 5s}

@@ -15,6 +15,6 @@ scenarios:
     blast_radius: {members: 1}
     steps:
       - {fault: kill, id: first, target: {count: 1}}
-      - {fault: kill, id: second, target: {count: 1}, hold: 3s}
+      - {fault: kill, id: second, target: {count: 1}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}

@@ -7,12 +7,12 @@ defaults:
 scenarios:
   - id: leader-killed
     title: A killed leader is replaced
-    steps: [{fault: kill, target: {role: leader}, hold: 4s}]
+    steps: [{fault: kill, target: {role: leader}, hold: 5s}]
     objectives: [{converge: one-leader, within: 5s}]
   - id: leader-paused
     title: A frozen leader is replaced, wherever in its lease it is
     spread: 10s
-    steps: [{fault: pause, target: {role: leader}, hold: 4s}]
+    steps: [{fault: pause, target: {role: leader}, hold: 5s}]
     objectives: [{converge: one-leader, within: 5s}]
   - id: leader-restarted
     title: A leader that restarts at a known moment is replaced

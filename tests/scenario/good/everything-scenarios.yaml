@@ -87,6 +87,6 @@ scenarios:
   - id: little
     title: Almost everything has a default
     steps:
-      - {fault: kill, target: {role: leader}, hold: 2s}
+      - {fault: kill, target: {role: leader}, hold: 5s}
     objectives:
       - {converge: one-leader, within: 5s}

@@ -8,6 +8,6 @@ scenarios:
     title: All is writable again
     steady_state: {for: 2s, indicators: [all-writable]}
     steps:
-      - {fault: kill, id: one-dies, target: {count: 1}, hold: 4s}
+      - {fault: kill, id: one-dies, target: {count: 1}, hold: 5s}
     objectives:
       - {converge: all-writable, within: 5s}
