@@ -49,7 +49,7 @@ DECISIONS: Final = (
         r"use the channel's keys "
         "for credentials instead"
     ),
-    r"check the path, .*|also check a workload of the set model",
+    r"check the path, .*|also check a workload of the set model.*",
     r"if it holds interpreted code .*|.* for a program in a directory|.*, or remove the binary",
     # placeholders that the user must fill in
     r".*….*|add observe\.paused|use `basic:`|serve the metrics on a separate address that needs no secret",

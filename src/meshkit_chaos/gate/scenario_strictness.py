@@ -216,6 +216,11 @@ def _if_fewer_targets(old: Any, new: Any) -> str:
     return _if_decreased(old, new) if old is not None and new is not None else _any_change(old, new)
 
 
+def _if_blind_spots_added(old: Any, new: Any) -> str:
+    """Describe the newly accepted risks that can hide a failure."""
+    return ", ".join(f"with {risk}" for risk in new or () if risk.startswith("unseen-") and risk not in (old or ()))
+
+
 def _if_items_removed(old: Iterable[Any], new: Iterable[Any]) -> str:
     """Describe the items that were removed from a list. Additional items only make it stricter."""
     present = list(new)
@@ -465,7 +470,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "dependencies": _compare_items_by("name"),
         "membership": _any_change,
         "drain": _any_change,
-        "accepted_risks": lambda old, new: "with unseen-outage" * ("unseen-outage" in {*(new or ())} - {*(old or ())}),
+        "accepted_risks": _if_blind_spots_added,
         # A named old version changes with every release, but the rule that finds the last release must stay.
         "upgrade": lambda old, new: (
             _any_change(old.old.release, new.old.release) if old and new and old.old.release else _ignore_change(old, new)

@@ -287,6 +287,7 @@ RiskName = Literal[
     "replaced-image",
     "shared-labels",
     "unmeasured-memory",
+    "unseen-loss",
     "unseen-outage",
 ]
 """The reasons to reject a run that an environment file can accept."""

@@ -280,7 +280,7 @@ _TABLE: Final = (
         good="command: [mesh, --store, store:23790]",
     ),
     Rule(
-        id="MC138", name="unseen-clients", severity="warning",
+        id="MC138", name="unseen-clients",
         reason="By default, a probe runs inside the member's own network, so it still succeeds when clients are cut off. To "
         "detect such a fault, send the probe from a client with `from`.",
         bad="- fault: partition\n  with: {links: clients}  # measured only by probes",
@@ -329,7 +329,7 @@ _TABLE: Final = (
         bad='command: [python3, "${environment.dir}/app/main.py"]', good='command: [python3, "${binary.app}/main.py"]',
     ),
     Rule(
-        id="MC147", name="register-hides-loss", severity="warning",
+        id="MC147", name="register-hides-loss",
         reason="`power-loss`, `corrupt-file` and `upgrade` can lose stored data. A register shows that only if it is read "
         "before it is written again, whereas a set shows every lost value.",
         bad="objectives: [{consistent: register}]", good="objectives: [{consistent: register}, {consistent: numbers}]",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
+from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.scenario.injection_to_slo_mapping import injections_evaluated_by
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.scenario.yaml_to_model.indicators import AnalysedIndicator
@@ -114,7 +115,10 @@ def _lint_holds(draft: ScenarioDraft, faults: list[str]) -> None:
             for fault in injections_evaluated_by(objective, objectives, faults):
                 limits[fault] = max(limits[fault], objective.within)
     for placed in draft.steps:
-        if isinstance(step := placed.step, FaultStep) and step.hold is not None and step.hold < limits[step.id]:
+        step = placed.step
+        if not isinstance(step, FaultStep) or step.hold is None or step.fault not in CATALOGUE:
+            continue
+        if CATALOGUE[step.fault].lasts and step.hold < limits[step.id]:
             message = f"the hold of {step.hold} is shorter than the `converge` limit of {limits[step.id]}"
             hint = f"write more than {limits[step.id]}, or use `recover` if the outage is expected to last until the revert"
             placed.at.child("hold").report("MC148", f"{message}, so the revert may end the outage", hint=hint)

@@ -15,6 +15,7 @@ from meshkit_chaos.scenario.health_check_lint import lint_check
 from meshkit_chaos.scenario.infeasibility_reason import RejectionFinder
 from meshkit_chaos.scenario.lint.objectives import lint_multiple_series, lint_objectives
 from meshkit_chaos.scenario.lint.probe_usage_in_queries import connect_only_probes
+from meshkit_chaos.scenario.lint.risks import report_risk
 from meshkit_chaos.scenario.lint.similar_names import lint_name_spellings
 from meshkit_chaos.scenario.lint.steps import lint_role, lint_steps
 from meshkit_chaos.scenario.lint.workloads import lint_workload_objectives
@@ -164,7 +165,7 @@ _LINK_CUTTING_FAULTS: Final = frozenset({"partition", "port-blocked"})
 
 
 def lint_undetectable_client_faults(draft: ScenarioDraft, environment: EnvironmentDescription | None) -> None:
-    """Warn about a fault that cuts off only clients if no objective can detect it.
+    """Report a fault that cuts off only clients if no objective can detect it.
 
     By default, probes run inside each member's own network, so they stay good while clients are cut off.
     """
@@ -189,7 +190,9 @@ def lint_undetectable_client_faults(draft: ScenarioDraft, environment: Environme
                 "detect the fault"
             )
             hint = "probe from a client of the environment: probe: {…, from: NAME}"
-            placed.at.child("with", key).report("MC138", message, hint=hint, severity="warning")
+            report_risk(
+                placed.at.child("with", key), "MC138", message, hint=hint, risk="unseen-outage", environment=environment
+            )
 
 
 def _client_only_parameter(step: FaultStep, clients: set[str]) -> str:

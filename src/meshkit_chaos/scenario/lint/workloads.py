@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final
 
+from meshkit_chaos.scenario.lint.risks import report_risk
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.scenario.yaml_to_model.indicators import LintContext, find_workload
 from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft
@@ -28,7 +29,8 @@ def lint_workload_objectives(draft: ScenarioDraft, context: LintContext) -> None
     ]
     if faults and "register" in models and models.keys().isdisjoint({"set", "queue"}):
         message = f"a register can pass although the {faults[0]} fault loses data, because the next write hides the loss"
-        models["register"].report("MC147", message, hint="also check a workload of the set model", severity="warning")
+        hint = "also check a workload of the set model"
+        report_risk(models["register"], "MC147", message, hint=hint, risk="unseen-loss", environment=context.environment)
 
 
 def lint_workload_names(
