@@ -120,6 +120,7 @@ def project(team, monkeypatch):
 
 
 def test_the_nightly_jobs_store_and_send_no_secret(project, monkeypatch, capsys):
+    """No result, artifact, history, page or message contains a planted value, and logs show its mask."""
     slack = FakeSlack()
     monkeypatch.setenv("SLACK_TOKEN", slack.token)
     with serve_in_thread(slack) as address:

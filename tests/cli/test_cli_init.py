@@ -138,11 +138,11 @@ def test_a_pack_overwrites_nothing(tmp_path: Path) -> None:
     assert list_file_names(tmp_path) == ["meshkit.yaml"]
 
 
-@pytest.mark.parametrize(("hold", "code"), [("6s", 1), ("4s", 0)])
+@pytest.mark.parametrize(("hold", "code"), [("6s", 1), ("4s", 2)])
 def test_the_starter_scenario_fails_a_slow_election(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hold: str, code: int
 ) -> None:
-    """With a hold shorter than the limit, the restart ends the outage. That run passes, with a note about the revert."""
+    """With a hold shorter than the limit, the restart ends the outage. That run is inconclusive."""
     monkeypatch.chdir(tmp_path)
     assert command("init", "--simulated").code == 0
     mesh, scenarios = Path("simulated-mesh.yaml"), Path("chaos-scenarios.yaml")
@@ -150,7 +150,7 @@ def test_the_starter_scenario_fails_a_slow_election(
     scenarios.write_text(scenarios.read_text("utf-8").replace("hold: 6s", f"hold: {hold}"), encoding="utf-8")
     ended = command("run", "--seed", "1")
     assert ended.code == code, ended.out
-    assert code or "the revert may have caused the recovery" in " ".join(ended.out.split())
+    assert code == 1 or "not before the fault was reverted" in " ".join(ended.out.split())
 
 
 @pytest.mark.parametrize("name", ["chaos-gate.yaml", "chaos-project.yaml"])

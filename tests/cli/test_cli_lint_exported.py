@@ -54,7 +54,7 @@ def address() -> Iterator[str]:
 
 def write_scenarios_with_query(tmp_path: Path, query: str) -> Path:
     indicators = INDICATORS + f"  other: {{promql: '{query}', good: \"== 3\"}}\n"
-    return write_scenario_files(tmp_path / "docs", scenario_file_text(indicators=indicators))
+    return write_scenario_files(tmp_path / "docs", scenario_file_text(indicators=indicators).replace("hold: 3s", "hold: 6s"))
 
 
 def test_queries_that_match_the_page_pass(file: Path) -> None:

@@ -31,7 +31,7 @@ def run_new_command(name: str, *more: str) -> CommandOutcome:
 def test_a_new_scenario_is_green(tmp_path: Path, golden) -> None:
     """Afterwards the files pass lint, all scenario tests pass, and one of them makes the new objective fail."""
     before, tests_before = read_utf8("chaos-scenarios.yaml"), read_utf8("chaos-scenarios.test.yaml")
-    ended = run_new_command("leader-kill", *KILL_LEADER_OPTIONS, "--slo", ONE_LEADER_SLO, "--hold", "4s")
+    ended = run_new_command("leader-kill", *KILL_LEADER_OPTIONS, "--slo", ONE_LEADER_SLO, "--hold", "6s")
     assert ended.code == 0, ended.err
     assert read_utf8("chaos-scenarios.yaml").startswith(before)
     assert read_utf8("chaos-scenarios.test.yaml").startswith(tests_before)

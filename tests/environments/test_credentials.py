@@ -48,6 +48,7 @@ def knowing(**variables):
 
 
 def test_names_of_credentials():
+    """A name marks a credential by its last word, in any spelling."""
     credentials = """db_password PGPASSWORD MYSQL_PWD apiToken X-Api-Key AWS_SECRET_ACCESS_KEY SECRET_KEY_BASE REDISCLI_AUTH
         RABBITMQ_DEFAULT_PASS RABBITMQ_ERLANG_COOKIE Authorization --requirepass spring.datasource.password TOKEN_2"""
     settings = "token_ttl key_count PASSWORD_FILE key PWD OLDPWD bypass author monkey max_tokens secret_name AUTH_MODE"
@@ -68,6 +69,7 @@ def test_names_of_credentials():
     ],
 )
 def test_positions_in_free_text(text, expected):
+    """A value in the position of a credential is masked, and masking it again changes nothing."""
     assert Redactor().text(text) == Redactor().text(Redactor().text(text)) == (expected or text)
 
 
@@ -92,6 +94,7 @@ def test_positions_in_free_text(text, expected):
     ids=str,
 )
 def test_a_credential_in_a_setting_is_masked_there_and_in_logs(setting):
+    """The value appears neither in the setting nor in later output."""
     redactor = Redactor()
     masked = redactor.settings(setting)
     assert ("[secret" in str(masked), "made" in str(masked), "made" in redactor.text("got made-up")) == (True, False, False)
@@ -101,6 +104,7 @@ def test_a_credential_in_a_setting_is_masked_there_and_in_logs(setting):
 
 @pytest.mark.parametrize("value", ['a "quoted" \\ one', "p@ss/w:rd+é", "secret", "${not.closed", "123456"])
 def test_every_form_of_a_value_is_replaced_once(value):
+    """The plain, URL and JSON forms of a value get the same mask."""
     redactor = knowing(DB_PASSWORD=value)
     for form in (value, quote(value, safe=""), json.dumps(value)[1:-1]):
         assert redactor.text(redactor.text(f"<{form}>")) == "<[secret DB_PASSWORD]>"
@@ -115,6 +119,7 @@ def test_ordinary_text_stays_readable(environment):
 
 
 def test_only_credentials_are_masked_in_an_environment(environment):
+    """All other settings keep their values."""
     masked = build_redactor(environment).settings(environment)
     assert "made-up" not in str(masked)
     assert masked.vars == environment.vars | {"login": "[secret login]", "LICENSE": "[secret LICENSE]"}
@@ -125,6 +130,7 @@ def test_only_credentials_are_masked_in_an_environment(environment):
 
 
 def test_a_recorded_environment_is_restored_from_its_file_and_options(environment):
+    """The masks are filled in with the original values."""
     masked = build_redactor(environment).settings(environment)
     assert restore_environment(masked, {"login": "pw"}) == environment
     with pytest.raises(CannotRun) as raised:
@@ -137,11 +143,13 @@ def test_a_recorded_environment_is_restored_from_its_file_and_options(environmen
 
 
 def test_a_change_beside_a_mask_is_still_a_difference():
+    """A mask stands only for the credential, not for the rest of the setting."""
     first, second = comparable({"url": "http://u:[secret]@web/work"}, {"url": "http://u:made-up@web/easy"})
     assert first != second
 
 
 def test_a_credential_changes_nothing_that_is_evaluated(tmp_path):
+    """A credential that equals an ordinary word is replaced only in messages."""
     redactor = knowing(DB_PASSWORD="process", API_TOKEN="made-up")
     redact = build_event_redactor(redactor)
     died = ev.MemberDied(member="process", detail=ev.PROCESS_UNSTABLE)
@@ -152,6 +160,7 @@ def test_a_credential_changes_nothing_that_is_evaluated(tmp_path):
 
 
 def test_saved_credentials_are_private_and_lack_declared_secrets(tmp_path):
+    """Only the owner can read the file, and a declared secret is never written to it."""
     redactor, later = Redactor({"TOKEN": "declared"}), Redactor()
     redactor.learn({"env": {"A_TOKEN": "declared", "B_TOKEN": "made-up"}})
     save_credentials(tmp_path / "state", redactor)
@@ -161,12 +170,14 @@ def test_saved_credentials_are_private_and_lack_declared_secrets(tmp_path):
 
 
 def test_a_suggested_command_reads_a_credential_from_the_shell():
+    """The shell passes the variable as one word, whatever it contains."""
     command = format_command(["echo", "--var", "dsn=postgres://u:[secret]@db", "--var=tier=a b"])
     ran = subprocess.run(["/bin/sh", "-c", command], env={"dsn": "x 'y"}, capture_output=True, text=True, check=True)
     assert ran.stdout == "--var dsn=x 'y --var=tier=a b\n"
 
 
 def test_credentials_in_kubernetes_objects():
+    """Credentials are found in the settings of containers and in Secrets."""
     container = {
         "image": "postgres:16",
         "args": ["--token", "made-up-1"],

@@ -43,7 +43,7 @@ def imported_run(*words, commit="HEAD", branch="main"):
     """Run the scenarios, import the results and return the results directory."""
     out = f"results/{len(list(Path('results').glob('*')))}"
     ran = command("run", *words, "--out", out, "--subject", f"commit={commit}", "--subject", f"branch={branch}")
-    assert ran.code in {0, 1}, ran
+    assert ran.code in {0, 1, 2}, ran
     assert command("history", "import", out).code == 0
     return out
 

@@ -32,6 +32,7 @@ def commit_credentials(election=FAST):
 
 @pytest.mark.parametrize("options", [(), ("--var", "db_password=made-up-option")])
 def test_a_pass_with_masked_credentials_counts(tmp_path, monkeypatch, options):
+    """The gate does not mistake a mask for a changed setting."""
     start_repository(tmp_path, monkeypatch)
     commit_credentials()
     out = imported_run(*options)
@@ -42,6 +43,7 @@ def test_a_pass_with_masked_credentials_counts(tmp_path, monkeypatch, options):
 
 
 def test_a_masked_setting_of_another_commit_is_noticed(tmp_path, monkeypatch):
+    """A mask does not hide that a run used other settings."""
     start_repository(tmp_path, monkeypatch)
     build = commit_credentials()
     edit("mesh.yaml", "lease_token: strict", "lease_token: lenient")
@@ -51,6 +53,7 @@ def test_a_masked_setting_of_another_commit_is_noticed(tmp_path, monkeypatch):
 
 
 def test_a_changed_probe_blocks_without_quoting_its_credential(tmp_path, monkeypatch):
+    """The decision reports the change, but not the value."""
     start_repository(tmp_path, monkeypatch)
     commit_credentials()
     edit("chaos-scenarios.yaml", "/health?token=made-up-url", "/health?serializable=true&token=made-up-other")
@@ -60,6 +63,7 @@ def test_a_changed_probe_blocks_without_quoting_its_credential(tmp_path, monkeyp
 
 
 def test_shrink_needs_a_masked_variable_again(tmp_path, monkeypatch):
+    """The record lacks the value, so the user must pass it."""
     start_repository(tmp_path, monkeypatch)
     commit_credentials(SLOW)
     run = imported_run("--var", "db_password=made-up-option") + "/runs/a/001"

@@ -64,7 +64,7 @@ RELAXING_EDITS = {
     "a step left out": ("      - {fault: latency, id: slow, target: {count: 2}, hold: 12s, with: {delay: 50ms}}\n", ""),
     "no guard rail": ("    guard_rails: [{indicator: writes, bad_for: 30s}]\n", ""),
     "a later guard rail": ("bad_for: 30s", "bad_for: 10m"),
-    "nothing verified": (", verify: [one-leader]", ""),
+    "less verified": (", verify: [one-leader]", ", may_stay_bad: [writes]"),
     "a slower rollback": ("rollback: {within: 30s", "rollback: {within: 90s"),
     "more failures let through": ("fail_at: 2", "fail_at: 4"),
     "fewer repeats": ("up_to: 5", "up_to: 3"),

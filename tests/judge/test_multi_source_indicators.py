@@ -73,5 +73,5 @@ def test_source_that_stopped_sampling_is_no_evidence(name: str) -> None:
     """A probe that was good once and then produced no more samples does not show that the system stayed healthy."""
     finding = evaluate_outage(READING[name], ends=KILLED + 5 * S, limit=9 * S, silent=lambda at: at > 9 * S)
     assert finding.verdict == "inconclusive", finding.sentence
-    heard = evaluate_outage(READING[name], ends=KILLED + 1 * S, limit=9 * S)
+    heard = evaluate_outage(READING[name], ends=KILLED + 2 * S, limit=9 * S)
     assert heard.verdict == "pass", heard.sentence

@@ -146,12 +146,12 @@ def test_build_leaves_no_child_process_running(project: Project) -> None:
 
 def test_a_signal_ends_the_build_and_leaves_no_result(project: Project) -> None:
     """SIGTERM kills the build, the exit code is 2, and no result file is left."""
-    file = project.write("import os, time; print(os.getpid(), flush=True); time.sleep(60)")
-    log = project.folder / "built" / "mesh.log"
+    log, begun = project.folder / "built" / "mesh.log", project.folder / "begun"
+    file = project.write(f"import os, time; print(os.getpid(), flush=True); open('{begun}', 'w'); time.sleep(60)")
     words = ["native", "build", "--env", str(file), "--out", str(log.parent), "--allow-commands"]
     with subprocess.Popen([sys.executable, "-P", "-m", "meshkit_chaos", *words], stderr=subprocess.DEVNULL) as process:
         until = time.monotonic() + 30
-        while not (log.exists() and log.read_text().endswith("\n")):
+        while not begun.exists():
             assert time.monotonic() < until, "the build did not begin"
             time.sleep(0.01)
         process.terminate()

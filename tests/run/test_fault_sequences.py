@@ -125,6 +125,7 @@ def test_probe_from_a_client_sees_that_clients_are_cut_off(
 ) -> None:
     """The members look healthy, but a client's probe turns bad when its links or the port that it uses are blocked."""
     lab = ENVIRONMENT.replace("[client]", "[client, peer]") + "clients: [{name: load, command: [load]}]\n"
+    lab += "accept_risks: [unseen-outage]\n"
     probes = WRITES.replace("need: any", f"need: all{place}")
     steps = f"[{{fault: {fault}, id: it, target: {{not_role: leader, count: 1}}, with: {given}, hold: 3s}}]"
     text = scenario_file_text(

@@ -14,6 +14,7 @@ PROBES = """  served: {probe: {http: {url: 'http://${member.host}:${member.port.
 @pytest.mark.parametrize("status", [403, 429])
 @pytest.mark.parametrize(("keys", "verdict"), [("", "pass"), (", fixed_rate: true", "pass"), (", fixed_rate: false", "fail")])
 def test_a_probe_keeps_its_rate_unless_the_user_allows_more(tmp_path, status, keys, verdict):
+    """A server with a rate limit is overloaded only by a probe with ``fixed_rate: false``."""
     requests = []
 
     def pages(member, path, answer, seconds):

@@ -101,7 +101,7 @@ scenarios:
     title: One
     steady_state: {{for: 2s, indicators: [good]}}
     steps: [{steps}]
-    objectives: [{{converge: good, within: 60s}}]
+    objectives: [{{converge: good, within: 5s}}]
 """
     return described.value, text.encode()
 

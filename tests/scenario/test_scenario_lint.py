@@ -57,7 +57,7 @@ def test_an_own_key_replaces_the_whole_default() -> None:
     own = "    steady_state: {for: 2s, indicators: [a]}\n"
     text = (
         HEAD
-        + "defaults: {rollback: {within: 3s, verify: [a]}}\nscenarios:"
+        + "defaults: {rollback: {within: 3s, may_stay_bad: [a]}}\nscenarios:"
         + SCENARIO_TEMPLATE % "one"
         + own
         + "    rollback: {within: 9s}\n"
@@ -66,7 +66,7 @@ def test_an_own_key_replaces_the_whole_default() -> None:
     assert loaded.problems == ()
     assert loaded.value is not None
     scenario = loaded.value.scenarios[0]
-    assert (scenario.rollback.within, scenario.rollback.verify) == (Duration.parse("9s"), ())
+    assert (scenario.rollback.within, scenario.rollback.verify) == (Duration.parse("9s"), ("a",))
     assert scenario.steady_state.lasting == Duration.parse("2s")
 
 

@@ -51,7 +51,7 @@ scenarios:
     steps:
       - {fault: pause, id: leader-freezes, target: {role: leader}, hold: 5s}
     objectives:
-      - {converge: one-leader, within: 5s}
+      - {converge: one-leader, within: 5s, flaps: allowed} # the next objective limits how long the thawed member still leads
       - {recover: one-leader, within: 3s, disturbance: optional}
 
   - id: majority-killed

@@ -127,7 +127,7 @@ PAUSE: Final = Fault(
     undone_by=("resume",),
     effect=make_state_effect(_check_paused),
     effect_doc="the member's process is stopped",
-    example="- fault: pause\n  target: {role: leader}\n  hold: 3s",
+    example="- fault: pause\n  target: {role: leader}\n  hold: 10s",
     parameters=PROCESS_PARAMETERS,
     instead=single_process_variants("pause", effect_doc="the targeted processes are stopped"),
 )

@@ -111,8 +111,9 @@ scenarios:
     steps:
       - {fault: pause, id: freeze, target: {role: leader}, hold: 12s}
     objectives:
-      - {converge: one-leader, within: 11s} # samples take longer while a node is frozen
-      - {converge: one-leader, within: 5s, id: promised-failover, informational: true}
+      # Samples take longer while a node is frozen. A second leader after it resumes is a flap, which the last objective limits.
+      - {converge: one-leader, within: 11s, flaps: allowed}
+      - {converge: one-leader, within: 5s, flaps: allowed, id: promised-failover, informational: true}
       # 360 ms of the 2 s after the node resumes. `tolerate` would also count the unanswered probes before that.
       - {stay: one-at-most, during: settle, tolerate: 0s, allowed: 18%, id: no-second-leader}
 
