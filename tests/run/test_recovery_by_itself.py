@@ -56,6 +56,7 @@ def for_one_second(seconds, reverted):
     ],
 )
 def test_the_revert_is_not_a_recovery(tmp_path, is_down, hold, objective, expected):
+    """An outage that lasts until the revert never passes ``converge``."""
     verdict = run_with_outage(tmp_path, is_down, hold=hold, objective=objective)
     assert verdict.verdict == expected, verdict.findings
 
@@ -70,6 +71,7 @@ def test_the_revert_is_not_a_recovery(tmp_path, is_down, hold, objective, expect
     ],
 )
 def test_the_steady_state_must_return(tmp_path, rollback, failed):
+    """An indicator of the steady state that stays bad fails the run, unless the scenario exempts it."""
     objective = "{stay: served, during: hold}"
     verdict = run_with_outage(tmp_path, lambda _, reverted: reverted, hold="2s", objective=objective, more=rollback)
     assert [finding.id for finding in verdict.findings if finding.verdict != "pass"] == failed

@@ -27,8 +27,7 @@ env:
   MESH_SEEDS: ${joined.seeds}
   MESH_CERT: ${certificate.pfx} # the certificate and its key as PKCS#12, without a password
   MESH_KEY: ${certificate.key} # only for a host that reads PEM, together with ${certificate.cert}
-  MESH_AUTHORITY: ${certificate.authority}
-  SSL_CERT_FILE: ${certificate.authority} # MeshKit trusts only the authorities that .NET trusts
+  MESH_AUTHORITY: ${certificate.authority} # rename it to SSL_CERT_FILE, unless your host loads the authority itself
   MESH_LEASES: ${dependency.leases.host}:${dependency.leases.port.main}
 dependencies: # your shared lease store: MeshKit ships only an in-memory store, which nodes cannot share
   - name: leases
