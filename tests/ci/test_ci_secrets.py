@@ -116,6 +116,8 @@ def project(team, monkeypatch):
     files |= {".gitignore": "/chaos-*/\n.env\n*.key\n", "app/.env": "TOKEN=planted-dotenv", "app/test.key": "listed"}
     for name, text in files.items():
         Path(name).write_text(text)
+    Path(".env").write_text("TOKEN=planted-linked")
+    Path("app/config.ini").symlink_to("../.env")
     return team
 
 

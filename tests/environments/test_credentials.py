@@ -9,6 +9,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 import pytest
+from in_process_cli import command
 
 from meshkit_chaos.environments.kinds.kubernetes.credentials_in_objects import learn_objects
 from meshkit_chaos.environments.saved_credentials import load_credentials, save_credentials
@@ -50,7 +51,8 @@ def knowing(**variables):
 def test_names_of_credentials():
     """A name marks a credential by its last word, in any spelling."""
     credentials = """db_password PGPASSWORD MYSQL_PWD apiToken X-Api-Key AWS_SECRET_ACCESS_KEY SECRET_KEY_BASE REDISCLI_AUTH
-        RABBITMQ_DEFAULT_PASS RABBITMQ_ERLANG_COOKIE Authorization --requirepass spring.datasource.password TOKEN_2"""
+        RABBITMQ_DEFAULT_PASS RABBITMQ_ERLANG_COOKIE Authorization --requirepass spring.datasource.password TOKEN_2
+        PGPASS pw db_pw"""
     settings = "token_ttl key_count PASSWORD_FILE key PWD OLDPWD bypass author monkey max_tokens secret_name AUTH_MODE"
     assert [name for name in (credentials + " " + settings).split() if is_credential_name(name)] == credentials.split()
 
@@ -63,6 +65,8 @@ def test_names_of_credentials():
         ("https://abc@git.example.org/x", "https://[secret]@git.example.org/x"),
         ('{"Authorization": ["Bearer abc"]}', '{"Authorization": ["Bearer [secret]"]}'),
         ("Server=db;Password=abc;Pooling=true", "Server=db;Password=[secret];Pooling=true"),
+        ("nats://abc@nats:4222 root:abc@tcp(db:3306)/x", "nats://[secret]@nats:4222 root:[secret]@tcp(db:3306)/x"),
+        ("curl -u ann:abc web:1@sha256:12", "curl -u ann:[secret] web:1@sha256:12"),
         ("http://web:8080/users/ann@example.org", None),
         ('{"url":"http://web:80","user":"ann@example.org"}', None),
         ("a=http://a:2380,b=http://b:2380 ssh://git@host fencing token=1234567", None),
@@ -80,6 +84,9 @@ def test_positions_in_free_text(text, expected):
         {"command": ["server", "--opts=-Ddb.password=made-up"]},
         {"command": ["sh", "-c", "TOKEN='made-up' exec server"]},
         {"command": ["sh", "-c", "server --port 1 --token made-up --x"]},
+        {"command": ["etcdctl", "--user", "root:made-up"]},
+        {"vars": {"broker": "nats://made-up@nats:4222"}},
+        {"vars": {"dsn": "root:made-up@tcp(db:3306)/shop"}},
         {"url": "http://web:80/health?verbose=1&access_token=made-up"},
         {"url": "http://ann:made%2Dup@web/"},
         {"headers": {"Authorization": "Basic " + base64.b64encode(b"ann:made-up").decode()}},
@@ -88,6 +95,7 @@ def test_positions_in_free_text(text, expected):
         {"command": ["curl", "-H", "X-Api-Key: made-up"]},
         {"body": '{"user":{"name":"ann","password":"made-up"}}'},
         {"send": "AUTH made-up\r\nPING\r\n"},
+        {"files": {"app.yaml": "db: {password: made-up }"}},
         {"files": {"redis.conf": "port 1\nrequirepass made-up\n"}},
         {"files": {"app.yaml": "db:\n  password: made-up\n"}},
     ],
@@ -200,3 +208,13 @@ def test_credentials_in_kubernetes_objects():
     learn_objects(redactor := Redactor(), objects)
     assert "made-up" not in redactor.text("made-up-1 made-up-2 made-up-3 made-up-4 made-up-5")
     assert redactor.text("postgres largest") == "postgres largest"
+
+
+def test_an_error_message_quotes_no_credential(tmp_path):
+    """Neither the source line of a lint problem nor a mistyped option reaches the log with its password."""
+    file = tmp_path / "web.yaml"
+    file.write_text("version: 1\nname: web\nkind: process\nevn: {DB_PASSWORD: made-up, DB: 'postgres://u:made-up2@db'}\n")
+    linted, mistyped = command("lint", str(file)), command("run", "--var", "db_password:made-up")
+    assert "evn: {DB_PASSWORD: ****" in linted.out
+    assert "db_password" in mistyped.err
+    assert "made-up" not in linted.out + mistyped.err

@@ -89,11 +89,11 @@ def test_a_build_cannot_declare_its_own_known_failures() -> None:
     assert run_gate_check("--policy-ref", "main", subject=commit).code == 0
 
 
-def test_repeats_that_a_known_failure_cut_short_must_be_made_up() -> None:
+def test_a_known_failure_does_not_end_the_repeats() -> None:
     """The other objectives need as many passing runs as ``repeats`` plans."""
     commit = commit_files(POLICY + KNOWN, SLOW, HELD, more="repeats: {up_to: 2, fail_at: 1}")
-    assert run_and_decide(commit)["items"][0]["code"] == "too-few-runs"
-    assert run_and_decide(commit, out="results/2")["open"]
+    assert run_and_decide(commit)["open"]
+    assert len(list(Path("results").glob("*/runs/*/*/verdict.json"))) == 2
 
 
 def test_a_result_that_an_earlier_version_indexed_blocks_until_the_index_is_rebuilt() -> None:

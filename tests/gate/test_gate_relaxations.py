@@ -211,5 +211,5 @@ def test_changing_a_duration_is_a_relaxation_in_some_direction(data: st.DataObje
     assert find_relaxations(before, before) == ()
     path = data.draw(st.sampled_from(duration_paths(before)))
     after = scale_duration(before, path, data.draw(st.sampled_from([0.5, 2.0])))
-    free = path[0] == "timeout"
+    free = path[0] == "timeout" or path == ("rollback", "lasting")  # which only follows the steady state
     assert bool(find_relaxations(before, after) or find_relaxations(after, before)) is not free, path

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from msgspec import structs
 from synthetic_run import MS, S, SyntheticRun, leader_killed, with_events
 
-from meshkit_chaos.campaign.retries import choose_next_run, may_be_retried
+from meshkit_chaos.campaign.retries import choose_next_run, may_be_retried, without_objectives
 from meshkit_chaos.judge.excused_misses import Attempt, uncleared_misses
 from meshkit_chaos.judge.repeated_run_verdicts import combine_runs
 from meshkit_chaos.judge.run_evaluation import judge
@@ -70,6 +70,31 @@ def test_a_single_run_is_retried_at_its_offset(script, count, verdict):
     runs, result = play(script.split())
     assert (len(runs), result.verdict, {run.moment for run in runs}) == (count, verdict, {S})
     assert len(play(script.split(), retries=0)[0]) == 1
+
+
+@pytest.mark.parametrize(("name", "following"), [("excused", "retry"), ("gap", "retry"), ("pass", "stop"), ("fail", "stop")])
+def test_a_known_failure_neither_prevents_nor_causes_a_retry(name, following):
+    """Only the other objectives decide."""
+    failed = next(finding for finding in RUNS["fail"].findings if finding.verdict == "fail")
+    run = structs.replace(RUNS[name], verdict="fail", findings=(*RUNS[name].findings, structs.replace(failed, id="known")))
+    assert choose_next_run(Repeats(), [run], retries=2) == "stop"
+    assert choose_next_run(Repeats(), [without_objectives(run, {"known"})], retries=2) == following
+
+
+def test_several_stalls_in_one_outage_allow_for_one_election():
+    """Three stalls of 0.6 s cannot explain a miss of 4.5 s."""
+    start = HEALTHY.record().entries[0].t
+    stalls = [(at + 600 * MS, ev.RunnerStalled(since=start + at)) for at in (3500 * MS, 5500 * MS, 7500 * MS)]
+    record = SyntheticRun(series={"is_leader": leader_killed(9500 * MS)}, settle_end=20 * S).record()
+    assert judge(with_events(record, *stalls)).verdict == "fail"
+
+
+def test_a_cleared_miss_stays_in_the_result():
+    """The result gives the time of the miss, and counts the retry at the same offset once."""
+    runs = [structs.replace(run, spread=5 * S) for run in play(["excused", "busy", "busy", "busy"])[0]]
+    result = combine_runs("leader-killed", runs, Repeats())
+    assert "the worst miss took 5." in result.sentence
+    assert result.struck.sentence.startswith("injected only at one offset")
 
 
 def test_the_passes_that_clear_a_miss_count_as_one_repeat():

@@ -59,6 +59,14 @@ def test_every_check_that_a_run_sends_can_declare_writes(tmp_path: Path, check: 
     assert len(find_writers(file.scenarios, environment)) == count
 
 
+@pytest.mark.parametrize(("method", "count"), [("PUT", 1), ("DELETE", 1), ("POST", 0)])
+def test_a_probe_writes_by_its_method(tmp_path: Path, method: str, count: int) -> None:
+    """Only POST needs the declaration."""
+    check = {"http": CHECKS[0]["http"] | {"method": method}}
+    file, environment, _ = load_scenarios_and_environment(write_project(tmp_path, check, "unused"), None)
+    assert len(find_writers(file.scenarios, environment)) == count
+
+
 def test_a_writing_probe_is_rejected_on_a_running_system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """No run starts."""
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))

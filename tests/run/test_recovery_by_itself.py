@@ -76,3 +76,15 @@ def test_the_steady_state_must_return(tmp_path, rollback, failed):
     verdict = run_with_outage(tmp_path, lambda _, reverted: reverted, hold="2s", objective=objective, more=rollback)
     assert [finding.id for finding in verdict.findings if finding.verdict != "pass"] == failed
     assert verdict.verdict == ("fail" if failed else "pass")
+
+
+@pytest.mark.parametrize("offset", [0, 0.5, 1, 1.5])
+def test_a_flapping_indicator_has_not_recovered(tmp_path, offset):
+    """It is good for a quarter of the time after the revert, but never for as long as the steady state requires."""
+
+    def is_down(seconds, reverted):
+        return reverted and (seconds + offset) % 2 > 0.5
+
+    objective = "{recover: one-leader, within: 3s, disturbance: optional}"
+    verdict = run_with_outage(tmp_path, is_down, hold="2s", objective=objective, more="rollback: {within: 5s}")
+    assert [(one.id, one.verdict) for one in verdict.findings if one.verdict != "pass"] == [("verify-served", "fail")]

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final, Literal
+
+from msgspec import structs
 
 from meshkit_chaos.judge.repeated_run_verdicts import decide_scenario, offsets_to_clear
 from meshkit_chaos.judge.run_validity_checks import STEADY_STATE_ID
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict, worst_verdict
 from meshkit_chaos.scenario.model import Repeats
 
 DEFAULT_RETRIES: Final = 2
@@ -29,6 +31,15 @@ def choose_next_run(repeats: Repeats, runs: Sequence[Verdict], *, retries: int) 
         return "retry"
     has_repeats_left = len({run.seed for run in runs}) < repeats.up_to
     return "repeat" if has_repeats_left and undecided < retries + repeats.fail_at else "stop"
+
+
+def without_objectives(run: Verdict, names: Collection[str]) -> Verdict:
+    """Return a run's verdict as it would be without these objectives, such as the gate policy's known failures."""
+    findings = tuple(finding for finding in run.findings if finding.about != "objective" or finding.id not in names)
+    if len(findings) == len(run.findings):
+        return run
+    verdict = worst_verdict(finding.verdict for finding in findings if not finding.informational)
+    return structs.replace(run, findings=findings, verdict=verdict)
 
 
 def may_be_retried(run: Verdict) -> bool:

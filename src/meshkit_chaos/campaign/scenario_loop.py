@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Protocol
@@ -24,7 +24,7 @@ from meshkit_chaos.campaign.invocation_event_log import (
     RunEnded,
     ScenarioRefused,
 )
-from meshkit_chaos.campaign.retries import DEFAULT_RETRIES, choose_next_run
+from meshkit_chaos.campaign.retries import DEFAULT_RETRIES, choose_next_run, without_objectives
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.environments.scenario_scripts import read_script_digests
@@ -90,7 +90,8 @@ class Campaign:
     ``selection`` is the selection as the user gave it, and ``scenarios`` is its result. ``lease`` and ``fencing`` are the lease
     of a shared environment and its fencing token. ``once`` runs each scenario once, whatever the verdict. ``control`` follows
     each run with a control run. ``retries`` limits the undecided runs of a scenario that are replaced; if it is None, that
-    depends on whether each run ``deploys`` a new environment.
+    depends on whether each run ``deploys`` a new environment. ``known_failures`` returns a scenario's objectives that neither
+    end nor cause its retries.
 
     ``stop_reason`` is called before each run, and returns a reason to stop or an empty string. ``previous_ids`` maps the id of
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
@@ -117,6 +118,7 @@ class Campaign:
     once: bool = False
     deploys: bool = False
     retries: int | None = None
+    known_failures: Callable[[str], Collection[str]] = lambda _: ()
     control: bool = False
     moment: Duration | None = None
     search: WorstOffsetSearch | None = None
@@ -249,7 +251,9 @@ def _run_scenario(campaign: Campaign, scenario: Scenario, log: InvocationLog, cl
         if reason := _find_stop_reason(record, verdict) or _run_control(campaign, plan, run, clock):
             return reason
         if campaign.search is None:
-            following = choose_next_run(scenario.repeats, scenario_verdicts, retries=_count_retries(campaign, scenario))
+            known = campaign.known_failures(scenario.id) if any(one.verdict != "pass" for one in scenario_verdicts) else ()
+            blocking = [without_objectives(one, known) for one in scenario_verdicts]
+            following = choose_next_run(scenario.repeats, blocking, retries=_count_retries(campaign, scenario))
             if campaign.once or following == "stop":
                 return ""
             is_retry = following == "retry"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import sys
 from collections.abc import Sequence
 from functools import partial
@@ -123,11 +124,12 @@ def parse_key_values(values: Sequence[str], *, option: str) -> dict[str, str]:
     for value in values:
         key, equals, text = value.partition("=")
         if not equals or not key.strip():
-            raise UsageError(f"{option} {value!r} is not KEY=VALUE", hint=f"for example, {option} version=1.4.2")
+            shown = re.sub(r"(?s)(?<=\w[: ]).+", "…", value)  # a mistyped separator may be followed by a password
+            raise UsageError(f"{option} {shown!r} is not KEY=VALUE", hint=f"for example, {option} version=1.4.2")
         if placeholder := PLACEHOLDER if text == PLACEHOLDER else next(iter(MASK.findall(text)), ""):
             raise UsageError(f"{option} {value!r} still has its placeholder", hint=f"replace {placeholder} with the real value")
         if parsed.get(key, text) != text:
-            raise UsageError(f"{option} {key} is given twice: {parsed[key]!r} and {text!r}")
+            raise UsageError(f"{option} {key} is given twice, with different values")
         parsed[key] = text
     return parsed
 

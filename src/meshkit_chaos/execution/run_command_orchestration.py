@@ -6,7 +6,7 @@ import itertools
 import os
 import secrets
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -21,7 +21,7 @@ from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.shared_template_variables import merged_vars
-from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
+from meshkit_chaos.errors import CannotRun, ChaosError, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
 from meshkit_chaos.execution.checkout_mismatch import (
     find_checkouts_under_binaries,
     find_edited_sources,
@@ -56,6 +56,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import fault_steps, seed_of_night
 from meshkit_chaos.plan.cordon_permission import require_cordon_permission
+from meshkit_chaos.project.lookup import find_project
 from meshkit_chaos.redaction.credentials import mask_positions
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
@@ -194,6 +195,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     control=options.control,
                     deploys=isinstance(run_target, DeployedRunTarget),
                     retries=options.retries,
+                    known_failures=_read_known_failures,
                     repeat=options.repeat or 0,
                     spread=options.spread.ns,
                     moment=options.moment,
@@ -201,6 +203,16 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                 )
                 execute_campaign(_with_checkout_state(campaign, run_target, commit, built=target.built))
         yield report_results(campaign.out, secrets=run_target.redactor.declared)
+
+
+def _read_known_failures(scenario: str) -> Collection[str]:
+    """Return a scenario's known failures. A missing or broken policy has none, and is reported by `lint` and the gate."""
+    from meshkit_chaos.gate.policy_and_override_reading import read_policy  # noqa: PLC0415  # start-up time
+
+    try:
+        return read_policy(find_project(Path()).policy_file, None).known_failures_of(scenario).keys()
+    except ChaosError:
+        return ()
 
 
 def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str, *, built: Path | None) -> Campaign:

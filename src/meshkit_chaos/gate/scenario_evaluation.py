@@ -552,9 +552,11 @@ def _check_newest_result(case: RequiredScenario) -> Item | None:
     codes: dict[VerdictName, ItemCode] = {"invalid": "invalid", "not-run": "not-run"}
     found = (find_objective(run, name) for run in result.runs for name in case.counted_objectives(result))
     why = next((f": {one.sentence}" for one in found if one is not None and one.verdict == verdict and one.sentence), "")
-    why = "" if why in result.sentence else why
+    unrequired = result.objectives.keys() - case.counted_objectives(result)
+    summary = verdict if any(result.objectives[name] != "pass" for name in unrequired) else result.sentence or verdict
+    why = "" if why in summary else why
     why = _INTERRUPTIONS.get(result.runs[-1].outcome, "") + why if verdict == "inconclusive" and len(result.runs) == 1 else why
-    sentence, remedy = f"{result.sentence or verdict}{why}", f"{_older_build_advice(case)}{_RERUN_REMEDY}"
+    sentence, remedy = f"{summary}{why}", f"{_older_build_advice(case)}{_RERUN_REMEDY}"
     item = _rerun_item(case, codes.get(verdict, "inconclusive"), sentence, remedy=remedy, verdict=verdict)
     return _with_borderline_override(item, case, result)
 

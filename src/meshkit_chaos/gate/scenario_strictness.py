@@ -422,7 +422,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "informational": lambda old, new: _any_change(old, new) if new else "",
     },
     m.GuardRail: {"indicator": _ignore_change, "bad_for": _if_increased},
-    m.Rollback: {"within": _if_increased, "verify": _if_items_removed},
+    m.Rollback: {"within": _if_increased, "verify": _if_items_removed, "lasting": _ignore_change},
     m.FaultStep: {
         "id": _ignore_change,
         "fault": _any_change,

@@ -4,7 +4,7 @@ Live runs and the later evaluation of their records both use this package.
 """
 
 from meshkit_chaos.indicators.fault_windows_and_baseline import JournalFacts
-from meshkit_chaos.indicators.good_bad_state_tracker import IndicatorPoint, IndicatorTracker, RoundStorage
+from meshkit_chaos.indicators.good_bad_state_tracker import IndicatorPoint, IndicatorTracker, RoundStorage, was_recently_bad
 from meshkit_chaos.indicators.scrape_or_probe_lookup import SCRAPE, describe_unrecorded, primary_source, probes_by_name
 
 __all__ = [
@@ -16,4 +16,5 @@ __all__ = [
     "describe_unrecorded",
     "primary_source",
     "probes_by_name",
+    "was_recently_bad",
 ]

@@ -12,6 +12,7 @@ import math
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from functools import partial
+from itertools import takewhile
 from typing import Final, NamedTuple, Protocol
 
 from msgspec import Struct
@@ -384,3 +385,9 @@ class _TruncatedStorage:
             return series
         count = bisect_right(series.times, last)
         return _TruncatedSeries(series.labels, series.times[:count], series.values[:count])
+
+
+def was_recently_bad(points: Sequence[IndicatorPoint], within: int) -> bool:
+    """Return whether an indicator was bad less than ``within`` ns before its last sample."""
+    recent = takewhile(lambda point: point.tick > points[-1].tick - within, reversed(points))
+    return any(point.state == "bad" for point in recent)

@@ -65,4 +65,4 @@ def _allow_for_election(stall: Cause) -> Iterator[Cause]:
     """Yield the bounded time after a stall in which the members may hold an election that the stall started."""
     if stall.cost >= _ELECTION_STALL_NS:
         length = min(_ELECTION_FACTOR * stall.cost, _LONGEST_ELECTION_NS)
-        yield replace(stall, start=stall.end, end=stall.end + length, cost=length, kind="load")
+        yield Cause.lasting(stall.end, stall.end + length, "an election may have followed", "election", stall.hint)

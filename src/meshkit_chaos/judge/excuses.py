@@ -37,12 +37,13 @@ def excuse_outages(result: Finding, record: Record, objective: Objective, indica
         return result
     causes = [*find_causes(record), *find_handovers(record, indicator)]
     if result.invariant:  # load explains a violation only through the answers that it delayed
-        ignored = ("load", "silence") if is_good_without_answers(indicator) else ("load",)
+        ignored = ("load", "election", "silence") if is_good_without_answers(indicator) else ("load", "election")
         causes = [cause for cause in causes if cause.kind not in ignored]
     points = series_of(record, indicator)
     lost, used, removed = 0, list[Cause](), set[int]()
     for since, bad in _find_outages(points, _find_clock_starts(record, objective)):
-        if cost := lost_time(during := _overlapping(causes, since, bad[-1].end), since, bad[-1].end + 1):
+        during = _with_one_election(causes, since, bad[-1].end)
+        if cost := lost_time(during, since, bad[-1].end + 1):
             lost, used = lost + cost, used + during
             removed.update(point.tick for point in bad if point.start >= bad[-1].start - cost)
     variants = [removed]
@@ -55,7 +56,7 @@ def excuse_outages(result: Finding, record: Record, objective: Objective, indica
 
 def excuse_expired_wait(result: Finding, causes: Iterable[Cause], *, since: int, until: int) -> Finding:
     """Excuse a failure to become healthy between two monotonic times, if a notable share of that time was lost."""
-    during = _overlapping(causes, since, until)
+    during = _with_one_election(causes, since, until)
     lost = lost_time(during, since, until)
     return _excuse(result, during, lost) if result.verdict == "fail" and lost > _HARMLESS_SHARE * (until - since) else result
 
@@ -85,6 +86,14 @@ def lost_time(causes: Sequence[Cause], since: int, until: int) -> int:
 
 def _overlapping(causes: Iterable[Cause], since: int, until: int) -> list[Cause]:
     return [cause for cause in causes if cause.start <= until and cause.end >= since]
+
+
+def _with_one_election(causes: Iterable[Cause], since: int, until: int) -> list[Cause]:
+    """Return the causes that apply between two times. Elections are only assumed, so only the longest one counts."""
+    during = _overlapping(causes, since, until)
+    elections = [cause for cause in during if cause.kind == "election"]
+    longest = max(elections, key=lambda cause: lost_time([cause], since, until), default=None)
+    return [cause for cause in during if cause.kind != "election" or cause is longest]
 
 
 def _find_clock_starts(record: Record, objective: Objective) -> list[int]:

@@ -119,15 +119,16 @@ def _longest_recovery_time(injection: Strike) -> int:
 def _describe_coverage(coverage: Strikes, *, prefix: str, undecided: Sequence[Strike] = ()) -> str:
     """Describe the recovery times at the tested injection offsets, and the largest range of offsets left untested.
 
-    ``undecided`` are the injections of inconclusive runs. The time of a single injection is left out, because it is already
+    ``undecided`` are the injections of inconclusive runs. The time at a single offset is left out, because it is already
     shown next to the verdict.
     """
-    if len(coverage.strikes) == 1 and not undecided:
+    offsets = {strike.moment for strike in coverage.strikes}
+    if len(offsets) == 1 and not undecided:
         return (
             f"injected only at one offset, {format_duration(coverage.strikes[0].moment)} into an injection window of "
             f"{format_duration(coverage.window)}"
         )
-    summary = f"injected at {format_count(len(coverage.strikes), 'offset')} over {format_duration(coverage.window)}"
+    summary = f"injected at {format_count(len(offsets), 'offset')} over {format_duration(coverage.window)}"
     if times := format_recovery_times(coverage.strikes):
         summary += f": {prefix}recovery took {times}"
     summary += "; the recovery time depends on the offset" if coverage.depends else ""

@@ -11,7 +11,7 @@ from typing import assert_never
 
 from msgspec import UNSET, structs
 
-from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.indicators import IndicatorPoint, was_recently_bad
 from meshkit_chaos.judge.abort_and_crash_findings import judge_outcome
 from meshkit_chaos.judge.excuse_causes import find_causes
 from meshkit_chaos.judge.excuses import excuse_anomalies, excuse_expired_wait, excuse_outages
@@ -27,7 +27,7 @@ from meshkit_chaos.judge.workload_objectives import judge_consistent
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.slo import Indicator, Objective
+from meshkit_chaos.slo import Duration, Indicator, Objective
 from meshkit_chaos.text_formatting import format_duration
 
 _FRESH_ROUNDS = 2.5  # the last round may be in flight, and one may be skipped
@@ -79,12 +79,12 @@ def judge_rollback(record: Record, scenario: Scenario) -> Iterator[Finding]:
         else:
             since, until = _rollback_end(record)[0] or 0, observation_end(record)
             since = max([since, *(point.start for point in observed_points(record, indicator) if point.state == "good")])
-            finding = _judge_restored_indicator(record, indicator)
+            finding = _judge_restored_indicator(record, indicator, scenario.rollback.lasting or Duration(0))
             yield excuse_expired_wait(finding, find_causes(record), since=since, until=until)
 
 
-def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
-    """Judge whether an indicator was good in its last sample after the rollback, which must be recent."""
+def _judge_restored_indicator(record: Record, indicator: Indicator, lasting: Duration) -> Finding:
+    """Judge whether an indicator had been good for ``lasting`` in its last sample after the rollback, which must be recent."""
     since, seqs = _rollback_end(record)
     points = observed_points(record, indicator)
     last = next((point for point in reversed(points) if since is not None and point.start >= since), None)
@@ -119,6 +119,9 @@ def _judge_restored_indicator(record: Record, indicator: Indicator) -> Finding:
             f"{name} had not recovered after the rollback: {_format_value(last)}, expected {indicator.band}",
         )
         sentence += f" ({last.reason})" if last.reason else ""
+    elif was_recently_bad(points, lasting.ns):
+        verdict = "inconclusive" if _was_wait_cut_short(record, last, indicator) else "fail"
+        sentence = f"{name} did not stay good for {lasting} after the rollback"
     else:
         verdict, sentence = "pass", f"{name} was good after the rollback (its value was {_format_value(last)})"
     return Finding(

@@ -16,7 +16,7 @@ from meshkit_chaos.judge.excused_misses import Attempt, has_excused_miss, unclea
 from meshkit_chaos.judge.injection_offset_coverage import summarize_injections
 from meshkit_chaos.judge.verdict_and_finding_types import Repetition, Verdict, VerdictName, worst_verdict
 from meshkit_chaos.scenario.model import Repeats
-from meshkit_chaos.text_formatting import format_count, format_duration, format_list
+from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_measured_time
 
 _RUNS_PER_UNDECIDED = 4
 """A search for the worst offset tolerates one undecided run in this many."""
@@ -182,7 +182,8 @@ def _combine_decisions(decisions: dict[str, RepeatDecision]) -> RepeatDecision:
     deciding = [name for name in decisions if decisions[name].verdict == verdict]
     sentence = decisions[deciding[0]].sentence if deciding else "nothing was evaluated"
     if len(decisions) > 1 and verdict != "pass" and deciding[0]:
-        sentence = f"{', '.join(deciding)}: {sentence}"
+        alike = deciding if failed else [name for name in deciding if decisions[name].sentence == sentence]
+        sentence = f"{', '.join(alike)}: {sentence}"
     return RepeatDecision(
         state="continue" if continues else "decided",
         verdict=verdict,
@@ -209,6 +210,8 @@ def combine_runs(
     sentence = decision.sentence if runs else "the scenario was selected, but none of its runs has a result"
     if decision.verdict == "not-run":
         sentence = _why_not_run(runs) or sentence
+    elif decision.verdict == "pass":
+        sentence += _describe_earlier_miss(runs)
     return Repetition(
         scenario=scenario,
         title=title,
@@ -221,6 +224,14 @@ def combine_runs(
         owner=owner,
         struck=summarize_injections(runs),
     )
+
+
+def _describe_earlier_miss(runs: Sequence[Verdict]) -> str:
+    """Return the longest time that was excused or failed in a scenario that passed, because its headline does not show it."""
+    findings = (finding for run in runs for finding in run.findings if not finding.informational)
+    missed = (finding.measured for finding in findings if finding.measured and (finding.excused or finding.verdict == "fail"))
+    longest = max(missed, key=lambda measured: measured.lo, default=None)
+    return f"; the worst miss took {format_measured_time(longest.lo, longest.hi)}" if longest else ""
 
 
 def _why_not_run(runs: Sequence[Verdict]) -> str:

@@ -181,7 +181,7 @@ def list_build(root: Path, *, is_source: bool, include: Collection[str] = (), wi
 
 
 def _is_ignored_credential(entry: Entry) -> bool:
-    if entry.kind not in {"file", "executable"} or not is_credential_file(entry.name.rpartition("/")[2]):
+    file = Path(entry.source)  # its name differs from the entry's if a link led to it
+    if entry.kind not in {"file", "executable"} or not any(map(is_credential_file, (file.name, Path(entry.name).name))):
         return False
-    file = Path(entry.source)
     return bool(git_output(file.parent, "check-ignore", "--", f"./{file.name}"))

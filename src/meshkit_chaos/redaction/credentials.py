@@ -13,8 +13,8 @@ REFERENCE: Final = re.compile(r"\$\{[a-z]+\.[\w.-]+\}")
 """A template such as ``${var.NAME}``, which names a value without containing it."""
 
 _CREDENTIAL_NAME: Final = re.compile(
-    r"(password|passwd|passphrase|secret|token|credentials?|authorization|apikey|requirepass|masterauth"
-    r"|(^|_)(pass|auth|cookie)|_pwd|_key|_key_base)[_\d]*$"
+    r"(password|passwd|passphrase|secret|token|credentials?|authorization|apikey|masterauth|(?<!by)pass"
+    r"|(^|_)(pw|auth|cookie)|_pwd|_key|_key_base)[_\d]*$"
 )
 _CREDENTIAL_FILES: Final = (
     *(".env", ".env.*", "*.env", ".envrc", ".netrc", ".npmrc", ".pypirc", ".pgpass", ".git-credentials"),
@@ -26,7 +26,9 @@ _PORT: Final = r"(?:\d+|\$\{[^}]*\})[/?,]"
 OUTPUT_POSITIONS: Final = (
     # Some programs accept an unescaped / or @ in a password, but a port that is followed by a path is not a password.
     re.compile(rf'://[^\s/:@"]{{0,256}}:(?P<value>[^\s/"]{{1,2048}}(?=@)|(?!{_PORT})(?:(?!://)[^\s"]){{1,2048}}(?=@))'),
-    re.compile(r'://(?:(?<=http://)|(?<=https://))(?P<value>[^\s/:@"]{1,2048})(?=:?@)'),
+    re.compile(r'(?<!ssh)://(?P<value>[^\s/:@"]{1,2048})(?=:?@)'),  # a user without a password may be a token
+    re.compile(r'\w:(?P<value>[^\s:"]{1,256})(?=@\w{0,10}\()'),  # Go's user:password@tcp(host)
+    re.compile(r'(?<!\S)(?:--user|-u)[ =][^\s:"]{0,256}:(?P<value>[^\s"]+)'),
     re.compile(r"(?i)authorization(?:\\?[\"'])?[:=] ?\[?(?:\\?[\"'])?(?:basic|bearer|token) (?P<value>[^\s\"'\\,;]+)"),
     re.compile(r"(?i)password=(?P<value>[^\s\"'\\&;]+)"),
 )
@@ -35,7 +37,7 @@ OUTPUT_POSITIONS: Final = (
 SETTING_POSITIONS: Final = tuple(
     re.compile(rf"{start}(?:\"(?P<double>(?:[^\"\\\n]|\\.)*)\"|'(?P<single>[^'\n]*)'|(?P<value>{unquoted}))", re.MULTILINE)
     for start, unquoted in (
-        (r"(?<![\w.-])(?<!://)(?P<name>[\w.-]+)[\"']?[ \t]*(?:=[ \t]*|:[ \t]+|(?<=[\"']):)", r"[^\s\"'&;]+"),
+        (r"(?<![\w.-])(?<!://)(?P<name>[\w.-]+)[\"']?[ \t]*(?:=[ \t]*|:[ \t]+(?![{\[])|(?<=[\"']):)", r"[^\s\"'&;]+"),
         (r"(?<!\S)(?P<name>--?[\w.-]+)[ \t]+", r"[^\s\"'-]\S*"),
         (r"^[ \t]*(?P<name>[\w.-]+)[ \t]+", r"[^\s\"'=]\S*(?=[ \t\r]*$)"),
     )

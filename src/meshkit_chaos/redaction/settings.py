@@ -9,6 +9,7 @@ import base64
 import contextlib
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from itertools import pairwise
 from typing import Any, Final, TypeVar, cast
 from urllib.parse import unquote
@@ -83,6 +84,10 @@ class CredentialFinder:
         yield from words[:1]
         for before, word in pairwise(words):
             is_value = re.fullmatch(r"--?[\w.-]+", before) and not word.startswith("-") and self.is_credential(before)
+            if before in {"--user", "-u"} and ":" in word:
+                user, _, password = word.partition(":")
+                yield f"{user}:{self._take(password)}"
+                continue
             yield self.text(self._take(word, before.lstrip("-")) if is_value else word)
 
     def text(self, text: str) -> str:
@@ -108,6 +113,16 @@ class CredentialFinder:
         for form in _plain_forms(value):
             self.found[form] = self.found.get(form) or name
         return mask(name)
+
+
+@lru_cache(maxsize=1)  # a long line can have many problems
+def hide_in_source(line: str) -> str:
+    """Return a line of a file with asterisks in place of its credentials, so that its columns stay the same."""
+    finder = CredentialFinder({})
+    finder.text(line)
+    for value in sorted((value.rstrip(",}]") for value in finder.found), key=len, reverse=True):
+        line = re.sub(rf"(?<!\w){re.escape(value)}(?!\w)", "*" * len(value), line)
+    return line
 
 
 def _plain_forms(value: str) -> Iterator[str]:

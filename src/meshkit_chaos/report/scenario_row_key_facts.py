@@ -37,7 +37,7 @@ def find_key_measurement(repetition: Repetition, runs: Iterable[Verdict]) -> Key
         if finding.verdict == repetition.verdict == repetition.objectives.get(finding.id, repetition.verdict)
     ]
     deciding = [(run, finding) for run, finding in deciding if finding.excused] or deciding
-    count = sum(finding.measured is not None for _, finding in findings)
+    count = sum(finding.measured is not None for _, finding in deciding)
     candidates = (KeyMeasurement(finding, finding.measured, run, count) for run, finding in deciding if finding.measured)
     return max(candidates, key=lambda candidate: limit_usage(candidate.finding), default=None)
 

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from meshkit_chaos.clock import Clock
+from meshkit_chaos.indicators import was_recently_bad
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.live_indicators import LiveIndicators
 from meshkit_chaos.run_journal import events as ev
@@ -52,10 +53,11 @@ class SteadyStateMonitor:
         waits = {name: Duration(max(0, min(ns, until - now))) for name, ns in limits.items() if live.last(name).state != "good"}
         await asyncio.gather(*(live.wait_until_good(name, after=now, within=within) for name, within in waits.items()))
 
-    async def wait_until_good_together(self, names: Sequence[str], *, until: int) -> None:
-        """Wait until each indicator has a good sample from after all of them recovered, but not beyond ``until``.
+    async def wait_until_good_together(self, names: Sequence[str], *, lasting: int, until: int) -> None:
+        """Wait until each indicator has been good for ``lasting`` ns, and has a good sample from after all of them recovered.
 
-        One indicator's recovery can break another, as when a replica resynchronises from an empty primary.
+        One indicator's recovery can break another, as when a replica resynchronises from an empty primary. The wait ends at the
+        first bad sample after ``until``.
         """
         live = self.live_indicators()
 
@@ -64,10 +66,12 @@ class SteadyStateMonitor:
 
         while True:
             now, were_good = self.clock.monotonic_ns(), are_good()
-            await asyncio.gather(
-                *(live.wait_until_good(name, after=now, within=Duration(max(0, until - now))) for name in names)
-            )
-            if len(names) <= 1 or (were_good and are_good()) or self.clock.monotonic_ns() >= until:
+            limit = Duration(max(0, until + (lasting if were_good else 0) - now))
+            await asyncio.gather(*(live.wait_until_good(name, after=now, within=limit) for name in names))
+            is_stable = not any(was_recently_bad(live.points[name], lasting) for name in names)
+            if are_good() and is_stable and (were_good or len(names) <= 1):
+                return
+            if self.clock.monotonic_ns() >= until + (lasting if are_good() else 0):
                 return
 
     async def await_steady_state(self, command: do.AwaitSteadyState) -> None:

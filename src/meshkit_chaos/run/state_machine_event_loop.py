@@ -594,7 +594,9 @@ class Engine:
     async def _await_verified_indicators(self, until: int) -> None:
         """Wait until the indicators in ``rollback.verify`` are good, or until the monotonic time ``until``."""
         if self._collector.started:
-            await self._steady_state.wait_until_good_together(self._plan.scenario.rollback.verify, until=until)
+            rollback = self._plan.scenario.rollback
+            lasting = rollback.lasting.ns if rollback.lasting and not self._state.abort else 0
+            await self._steady_state.wait_until_good_together(rollback.verify, lasting=lasting, until=until)
 
     async def _stop_measuring(self) -> None:
         """Stop the workloads and the sampling. Invariants are still sampled during the workloads' final read."""

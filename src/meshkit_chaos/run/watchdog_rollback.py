@@ -182,7 +182,7 @@ def _describe_retries(status: RetryStatus) -> str:
     """Describe how often the watchdog has tried, and when it will retry or give up."""
     times = "once" if status.count == 1 else f"{status.count} times"
     if not status.next_at:
-        return f"{_RETRY_PREFIX} {times} and given up, so the repair is left to you"
+        return f"{_RETRY_PREFIX} {times} and given up, so the rest is left to you"
     return (
         f"{_RETRY_PREFIX} {times} (pid {os.getpid()}); it retries at {format_iso(status.next_at)}, and gives up at "
         f"{format_iso(status.until)}, or as soon as retries cannot help"

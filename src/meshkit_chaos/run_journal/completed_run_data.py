@@ -21,15 +21,15 @@ E = TypeVar("E")
 T = TypeVar("T")
 
 
-CauseKind = Literal["setup", "silence", "load"]
+CauseKind = Literal["setup", "silence", "load", "election"]
 
 
 @dataclass(frozen=True, slots=True)
 class Cause:
     """Trouble in the test setup that applied from ``start`` to ``end``, and can have cost the system up to ``cost`` ns.
 
-    Its ``kind`` is ``silence`` if a busy machine kept members from answering, and ``load`` if it may have slowed members that
-    did answer.
+    Its ``kind`` is ``silence`` if a busy machine kept members from answering, ``load`` if it may have slowed members that
+    did answer, and ``election`` if a stall may have started one.
     """
 
     start: int

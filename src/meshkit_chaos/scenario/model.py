@@ -184,10 +184,12 @@ class Rollback(Struct, frozen=True, kw_only=True):
     """The settings for reverting all faults at the end of a run: a timeout, and indicators that must be good afterwards.
 
     ``verify`` includes the steady state's indicators, except those that may stay bad. The members' state is always verified.
+    ``lasting``: how long the indicators must have been good. If it is unset, one good sample is enough.
     """
 
     within: Duration = Duration(30 * 10**9)
     verify: tuple[str, ...] = ()
+    lasting: Duration | UnsetType = UNSET
 
 
 class Repeats(Struct, frozen=True, kw_only=True):

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from meshkit_chaos.errors import Problem
+from meshkit_chaos.redaction.settings import hide_in_source
 from meshkit_chaos.text_files import plain_utf8
 
 _MAX_EXCERPT_WIDTH: Final = 160
@@ -47,7 +48,7 @@ def _format_problem(problem: Problem, lines: list[str]) -> str:
     if not 0 < problem.line <= len(lines):
         return head + hint
     number = f"{problem.line:>6} | "
-    before, after = _excerpt(lines[problem.line - 1], problem.column)
+    before, after = _excerpt(hide_in_source(lines[problem.line - 1]), problem.column)
     return f"{head}{number}{before}{after}\n{' ' * (len(number) - 2)}| {' ' * len(before)}^\n{hint}"
 
 

@@ -57,6 +57,9 @@ from meshkit_chaos.slo import Duration
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location
 
+_LONGEST_FINAL_CHECK = Duration(5 * 10**9)
+"""Keeps a long baseline from being repeated in full after the rollback."""
+
 
 class LocatedStep(Struct, frozen=True):
     """A scenario step and its location in the YAML file."""
@@ -172,7 +175,7 @@ def _build_scenario(text: ScenarioText, *, steps: tuple[Step, ...], shared: Defa
         steps=steps,
         objectives=tuple(objective.value() for objective in text.objectives),
         guard_rails=tuple(GuardRail(indicator=rail.indicator, bad_for=rail.bad_for) for rail in text.guard_rails or ()),
-        rollback=build_value(Rollback, rollback, verify=verified),
+        rollback=build_value(Rollback, rollback, verify=verified, lasting=min(steady_state.lasting, _LONGEST_FINAL_CHECK)),
         repeats=build_value(Repeats, text.repeats or RepeatsText()),
         blast_radius=BlastRadius(members=radius.members, share=radius.share),
     )

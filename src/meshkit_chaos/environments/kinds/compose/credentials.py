@@ -40,10 +40,11 @@ def learn_project(redactor: Redactor, model: ComposeModel, variables: Mapping[st
 
 
 def learn_container(redactor: Redactor, container: Container) -> None:
-    """Tell a redactor about a container's variables and arguments, including those from its image."""
+    """Tell a redactor about a container's variables, labels and arguments, including those from its image."""
     config = container.facts["Config"]
     redactor.add({}, public_names=(container.name, config.get("Image") or ""))
     variables = dict(entry.partition("=")[::2] for entry in config.get("Env") or ())
+    redactor.learn({"variables": config.get("Labels")})
     redactor.learn({"env": variables, "command": ["", *(container.facts.get("Args") or ())]})
 
 
