@@ -88,3 +88,14 @@ def test_a_flapping_indicator_has_not_recovered(tmp_path, offset):
     objective = "{recover: one-leader, within: 3s, disturbance: optional}"
     verdict = run_with_outage(tmp_path, is_down, hold="2s", objective=objective, more="rollback: {within: 5s}")
     assert [(one.id, one.verdict) for one in verdict.findings if one.verdict != "pass"] == [("verify-served", "fail")]
+
+
+@pytest.mark.parametrize(("last_outage", "verdict"), [(1000, "fail"), (7, "pass")])
+def test_a_relapse_requires_a_longer_good_period(tmp_path, last_outage, verdict):
+    """Its good periods are twice as long as the steady state requires, but it has been seen to go bad again."""
+
+    def is_down(seconds, reverted):
+        return reverted and seconds < last_outage and seconds % 3 > 2
+
+    objective = "{recover: one-leader, within: 4s, disturbance: optional}"
+    assert run_with_outage(tmp_path, is_down, hold="2s", objective=objective, more="rollback: {within: 8s}").verdict == verdict

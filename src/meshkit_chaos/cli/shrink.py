@@ -29,6 +29,7 @@ from meshkit_chaos.execution.scenario_shrink_runner import (
     shrink_run,
 )
 from meshkit_chaos.logs import logger
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run.signals import latch_signals
 
 if TYPE_CHECKING:
@@ -163,7 +164,7 @@ def _report_result(
     (out / REDUCED_SCENARIO_FILE).write_text(
         header + scenario_to_yaml(result.scenario, environment=relative_path), encoding="utf-8"
     )
-    text = header + scenario_to_yaml(result.scenario, environment=environment_file)
+    text = header + scenario_to_yaml(Redactor().settings(result.scenario), environment=environment_file)
     document = {
         "scenario": failed.scenario.id,
         "objective": failed.objective,

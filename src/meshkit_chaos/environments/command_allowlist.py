@@ -17,6 +17,7 @@ from msgspec import structs
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults.custom_actions import NAMED_FAULTS
 from meshkit_chaos.plan.step_compiler import fault_steps
+from meshkit_chaos.redaction.settings import CredentialFinder
 from meshkit_chaos.scenario.environment_file_model import DrainSettings, EnvironmentDescription
 from meshkit_chaos.scenario.model import CheckPrerequisite, Scenario
 from meshkit_chaos.slo import Check, CommandCheck
@@ -35,7 +36,7 @@ class CommandUse:
     argv: tuple[str, ...]
 
     def __str__(self) -> str:
-        return f"{self.where}: {json.dumps(self.argv, ensure_ascii=False)}"
+        return f"{self.where}: {json.dumps(list(CredentialFinder({}).command(self.argv)), ensure_ascii=False)}"
 
 
 def build_allowlist(uses: Iterable[CommandUse]) -> Allowlist:

@@ -9,10 +9,11 @@ unknown too, never good. Nothing raises: a query that cannot be evaluated gives 
 from __future__ import annotations
 
 import math
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from functools import partial
-from itertools import takewhile
+from itertools import dropwhile, pairwise
+from operator import attrgetter
 from typing import Final, NamedTuple, Protocol
 
 from msgspec import Struct
@@ -40,6 +41,9 @@ from meshkit_chaos.promql.prometheus_target_label_view import PrometheusView
 from meshkit_chaos.run_journal.sample_data_types import Round, Samples
 from meshkit_chaos.slo import Band, Goodness, Indicator, Probe
 from meshkit_chaos.text_formatting import format_duration
+
+RELAPSE_FACTOR: Final = 3
+"""How much longer an indicator must stay good once it has recovered and gone bad again."""
 
 _MAX_MISSED_ROUNDS: Final = 3
 """The number of rounds that a probe may miss, beyond its timeout, before its last result is out of date."""
@@ -387,7 +391,16 @@ class _TruncatedStorage:
         return _TruncatedSeries(series.labels, series.times[:count], series.values[:count])
 
 
-def was_recently_bad(points: Sequence[IndicatorPoint], within: int) -> bool:
-    """Return whether an indicator was bad less than ``within`` ns before its last sample."""
-    recent = takewhile(lambda point: point.tick > points[-1].tick - within, reversed(points))
-    return any(point.state == "bad" for point in recent)
+def is_unstable(points: Sequence[IndicatorPoint], *, since: int, lasting: int) -> bool:
+    """Return whether an indicator was bad in the last ``lasting`` ns of its samples, or relapsed in a longer period.
+
+    A relapse is an outage after a good sample from ``since`` on. One bad sample is no outage, because it may be noise.
+    """
+    known = [
+        point for point in points[bisect_left(points, since - lasting, key=attrgetter("tick")) :] if point.state != "unknown"
+    ]
+    recovered = dropwhile(lambda point: point.start < since or point.state != "good", known)
+    relapses = [second.tick for first, second in pairwise(recovered) if first.state == second.state == "bad"]
+    return any(point.state == "bad" and point.tick > points[-1].tick - lasting for point in known) or any(
+        tick > points[-1].tick - RELAPSE_FACTOR * lasting for tick in relapses
+    )

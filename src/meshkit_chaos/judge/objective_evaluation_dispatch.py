@@ -11,7 +11,7 @@ from typing import assert_never
 
 from msgspec import UNSET, structs
 
-from meshkit_chaos.indicators import IndicatorPoint, was_recently_bad
+from meshkit_chaos.indicators import IndicatorPoint, is_unstable
 from meshkit_chaos.judge.abort_and_crash_findings import judge_outcome
 from meshkit_chaos.judge.excuse_causes import find_causes
 from meshkit_chaos.judge.excuses import excuse_anomalies, excuse_expired_wait, excuse_outages
@@ -119,9 +119,9 @@ def _judge_restored_indicator(record: Record, indicator: Indicator, lasting: Dur
             f"{name} had not recovered after the rollback: {_format_value(last)}, expected {indicator.band}",
         )
         sentence += f" ({last.reason})" if last.reason else ""
-    elif was_recently_bad(points, lasting.ns):
+    elif is_unstable(points, since=since, lasting=lasting.ns):
         verdict = "inconclusive" if _was_wait_cut_short(record, last, indicator) else "fail"
-        sentence = f"{name} did not stay good for {lasting} after the rollback"
+        sentence = f"{name} kept going bad after the rollback"
     else:
         verdict, sentence = "pass", f"{name} was good after the rollback (its value was {_format_value(last)})"
     return Finding(

@@ -120,7 +120,7 @@ def hide_in_source(line: str) -> str:
     """Return a line of a file with asterisks in place of its credentials, so that its columns stay the same."""
     finder = CredentialFinder({})
     finder.text(line)
-    for value in sorted((value.rstrip(",}]") for value in finder.found), key=len, reverse=True):
+    for value in sorted({value.rstrip(",}]") for value in finder.found}, key=len, reverse=True):
         line = re.sub(rf"(?<!\w){re.escape(value)}(?!\w)", "*" * len(value), line)
     return line
 
@@ -128,6 +128,7 @@ def hide_in_source(line: str) -> str:
 def _plain_forms(value: str) -> Iterator[str]:
     """Yield a value, and the credential that it encodes if it comes from a URL or an authorization header."""
     yield from (value.strip(), unquote(value.strip()))
+    yield value.strip().rstrip(";&|),}").lstrip("{") or value  # without the syntax of a shell or a connection string
     if found := _SCHEME.fullmatch(value):
         yield found[2]
     with contextlib.suppress(ValueError):

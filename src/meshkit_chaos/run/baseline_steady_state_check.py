@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.indicators import was_recently_bad
+from meshkit_chaos.indicators import RELAPSE_FACTOR, is_unstable
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.live_indicators import LiveIndicators
 from meshkit_chaos.run_journal import events as ev
@@ -53,25 +53,25 @@ class SteadyStateMonitor:
         waits = {name: Duration(max(0, min(ns, until - now))) for name, ns in limits.items() if live.last(name).state != "good"}
         await asyncio.gather(*(live.wait_until_good(name, after=now, within=within) for name, within in waits.items()))
 
-    async def wait_until_good_together(self, names: Sequence[str], *, lasting: int, until: int) -> None:
+    async def wait_until_good_together(self, names: Sequence[str], *, since: int, lasting: int, until: int) -> None:
         """Wait until each indicator has been good for ``lasting`` ns, and has a good sample from after all of them recovered.
 
-        One indicator's recovery can break another, as when a replica resynchronises from an empty primary. The wait ends at the
-        first bad sample after ``until``.
+        One indicator's recovery can break another, as when a replica resynchronises from an empty primary. ``since`` is when
+        the last revert ended. The wait ends at the first bad sample after ``until``.
         """
-        live = self.live_indicators()
+        live, longest = self.live_indicators(), RELAPSE_FACTOR * lasting
 
         def are_good() -> bool:
             return all(live.last(name).state == "good" for name in names)
 
         while True:
             now, were_good = self.clock.monotonic_ns(), are_good()
-            limit = Duration(max(0, until + (lasting if were_good else 0) - now))
+            limit = Duration(max(0, until + (longest if were_good else 0) - now))
             await asyncio.gather(*(live.wait_until_good(name, after=now, within=limit) for name in names))
-            is_stable = not any(was_recently_bad(live.points[name], lasting) for name in names)
+            is_stable = not any(is_unstable(live.points[name], since=since, lasting=lasting) for name in names)
             if are_good() and is_stable and (were_good or len(names) <= 1):
                 return
-            if self.clock.monotonic_ns() >= until + (lasting if are_good() else 0):
+            if self.clock.monotonic_ns() >= until + (longest if are_good() else 0):
                 return
 
     async def await_steady_state(self, command: do.AwaitSteadyState) -> None:

@@ -596,7 +596,8 @@ class Engine:
         if self._collector.started:
             rollback = self._plan.scenario.rollback
             lasting = rollback.lasting.ns if rollback.lasting and not self._state.abort else 0
-            await self._steady_state.wait_until_good_together(rollback.verify, lasting=lasting, until=until)
+            since = max((window.reverted or window.intended for window in self._facts.windows), default=0)
+            await self._steady_state.wait_until_good_together(rollback.verify, since=since, lasting=lasting, until=until)
 
     async def _stop_measuring(self) -> None:
         """Stop the workloads and the sampling. Invariants are still sampled during the workloads' final read."""

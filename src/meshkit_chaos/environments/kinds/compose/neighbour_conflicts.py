@@ -232,6 +232,8 @@ def describe_outside_references(model: ComposeModel) -> Iterator[str]:
     for name, service in model["services"].items():
         if (mode := service.get("network_mode", "none")) != "none" and ":" not in mode:
             yield f"{name} joins the shared network `{mode}`, where it can reach other containers and be reached"
+        if service.get("privileged"):
+            yield f"{name} may change the machine, through `privileged: true`"
         for link in service.get("external_links") or ():
             yield f"{name} may change a container outside the project, through `external_links: {link}`"
         for key in ("network_mode", "pid", "ipc", "volumes_from"):
