@@ -17,6 +17,7 @@ from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.report.scenario_row_key_facts import find_key_measurement, list_attempts
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.slo import Duration, Objective
 
 HEALTHY, SLOW = SyntheticRun(), SyntheticRun(series={"is_leader": leader_killed(6 * S)})
 GAP = SyntheticRun(dropped=lambda at: 4 * S < at < 9 * S)
@@ -87,6 +88,30 @@ def test_several_stalls_in_one_outage_allow_for_one_election():
     stalls = [(at + 600 * MS, ev.RunnerStalled(since=start + at)) for at in (3500 * MS, 5500 * MS, 7500 * MS)]
     record = SyntheticRun(series={"is_leader": leader_killed(9500 * MS)}, settle_end=20 * S).record()
     assert judge(with_events(record, *stalls)).verdict == "fail"
+
+
+@pytest.mark.parametrize("passes", [0, 1])
+def test_passes_in_different_undecided_runs_do_not_add_up(passes):
+    """Each of two objectives has enough passes, but too few whole runs have passed."""
+    met = next(finding for finding in RUNS["pass"].findings if finding.about == "objective")
+
+    def run(first, second):
+        findings = (structs.replace(met, verdict=first), structs.replace(met, id="other", verdict=second))
+        return structs.replace(RUNS["pass"], findings=findings, verdict="pass" if first == second else "inconclusive")
+
+    runs = [*[run("pass", "pass")] * passes, run("pass", "inconclusive"), run("inconclusive", "pass")]
+    repeats = Repeats(up_to=passes + 1, fail_at=1)
+    assert combine_runs("leader-killed", runs, repeats).verdict == "inconclusive"
+    result = combine_runs("leader-killed", [*runs, run("pass", "pass")], repeats)
+    assert (result.verdict, "2 more runs neither passed nor failed" in result.sentence) == ("pass", True)
+
+
+def test_a_gap_inside_an_outage_is_an_excused_miss():
+    """Each half of the outage would be tolerated, and the whole of it would not."""
+    limit = Objective(id="always", form="always", indicator=HEALTHY.objectives[0].indicator, tolerate=Duration(3 * S))
+    split = SyntheticRun(series={"is_leader": leader_killed(5 * S)}, objectives=(limit,), dropped=lambda at: 5 * S < at < 6 * S)
+    found = next(finding for finding in judge(split.record()).findings if finding.id == "always")
+    assert (found.verdict, bool(found.excused)) == ("inconclusive", True)
 
 
 def test_a_cleared_miss_stays_in_the_result():

@@ -16,7 +16,7 @@ from msgspec import structs
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.excuse_causes import find_causes
 from meshkit_chaos.judge.handover_false_outages import find_handovers
-from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.judge.indicator_series import sampling_interval, series_of
 from meshkit_chaos.judge.outside_changes import find_replacements
 from meshkit_chaos.judge.record_prefix import cut_at
 from meshkit_chaos.judge.unanswered_probes import is_good_without_answers
@@ -52,6 +52,21 @@ def excuse_outages(result: Finding, record: Record, objective: Objective, indica
     if not lost or any(evaluate(replace(record, excused=frozenset(ticks))).verdict == "fail" for ticks in variants):
         return result
     return _excuse(result, used, lost)
+
+
+def excuse_split_outage(result: Finding, record: Record, indicator: Indicator) -> Finding:
+    """Count an undecided limit on downtime as an excused miss if a gap in the samples lies inside an outage.
+
+    The outage most likely went on during the gap, so one lucky retry must not replace the run.
+    """
+    if result.verdict != "inconclusive" or not result.lacks_evidence:
+        return result
+    outages, step = _find_outages(series_of(record, indicator), ()), sampling_interval(record, indicator)
+    gaps = (later.start - earlier.end for _, bad in outages for earlier, later in pairwise(bad))
+    if not (hidden := sum(gap for gap in gaps if gap > step)):
+        return result
+    sentence = f"{result.sentence}; this counts as an excused miss, because the samples have a gap inside an outage"
+    return structs.replace(result, excused=hidden, sentence=sentence)
 
 
 def excuse_expired_wait(result: Finding, causes: Iterable[Cause], *, since: int, until: int) -> Finding:

@@ -14,7 +14,7 @@ from msgspec import UNSET, structs
 from meshkit_chaos.indicators import IndicatorPoint, is_unstable
 from meshkit_chaos.judge.abort_and_crash_findings import judge_outcome
 from meshkit_chaos.judge.excuse_causes import find_causes
-from meshkit_chaos.judge.excuses import excuse_anomalies, excuse_expired_wait, excuse_outages
+from meshkit_chaos.judge.excuses import excuse_anomalies, excuse_expired_wait, excuse_outages, excuse_split_outage
 from meshkit_chaos.judge.indicator_series import missing_metrics_hint, sampling_interval
 from meshkit_chaos.judge.invariant_objectives import judge_always
 from meshkit_chaos.judge.late_steps import describe_changed_timing
@@ -60,6 +60,8 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
     if result.verdict == "pass" and (stall := describe_changed_timing(record)):
         sentence = f"{result.sentence}; but {stall}, so the run did not follow its plan"
         return structs.replace(result, verdict="inconclusive", sentence=sentence, lacks_evidence=True)
+    if objective.form in ("stay", "always"):
+        result = excuse_split_outage(result, record, indicator)
     return excuse_outages(result, record, objective, indicator, evaluate)
 
 

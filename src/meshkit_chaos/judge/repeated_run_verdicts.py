@@ -119,7 +119,12 @@ def decide_scenario(
     for an objective (it never began, or its record is damaged) counts with its overall verdict.
     """
     rule = decide_offset_search if offset_search else partial(decide_repeats, repeats)
-    decisions = {name: _decide_objective(rule, *outcomes) for name, outcomes in _outcomes_by_objective(runs).items()}
+    whole, alone = (
+        {name: _decide_objective(rule, *outcomes) for name, outcomes in _outcomes_by_objective(runs, alone=alone).items()}
+        for alone in (False, True)
+    )
+    # If the objectives passed in different undecided runs, each one's own result would add up to a pass.
+    decisions = whole if all(decision.verdict == "pass" for decision in alone.values()) else alone
     return _combine_decisions(decisions), {name: decision for name, decision in decisions.items() if name}
 
 
@@ -128,9 +133,18 @@ def offsets_to_clear(runs: Sequence[Verdict]) -> set[int]:
     return {offset for _, attempts in _outcomes_by_objective(runs).values() for offset in uncleared_misses(attempts)}
 
 
-def _outcomes_by_objective(runs: Sequence[Verdict]) -> dict[str, tuple[list[VerdictName], list[Attempt]]]:
-    """Return each objective's verdict and attempt in every run. Without any objective, the name is empty."""
+def _outcomes_by_objective(
+    runs: Sequence[Verdict], *, alone: bool = False
+) -> dict[str, tuple[list[VerdictName], list[Attempt]]]:
+    """Return each objective's verdict and attempt in every run. Without any objective, the name is empty.
+
+    A pass in an undecided run counts only if the objective is considered ``alone``.
+    """
     per_run = [objective_verdicts(run) for run in runs]
+    per_run = [
+        own if alone or run.verdict in ("pass", "fail") else {name: _at_best_inconclusive(one) for name, one in own.items()}
+        for own, run in zip(per_run, runs, strict=True)
+    ]
     outcomes = {}
     for name in list(dict.fromkeys(name for verdicts in per_run for name in verdicts)) or [""]:
         verdicts = [own.get(name, _at_best_inconclusive(run.verdict)) for own, run in zip(per_run, runs, strict=True)]
@@ -182,7 +196,7 @@ def _combine_decisions(decisions: dict[str, RepeatDecision]) -> RepeatDecision:
     deciding = [name for name in decisions if decisions[name].verdict == verdict]
     sentence = decisions[deciding[0]].sentence if deciding else "nothing was evaluated"
     if len(decisions) > 1 and verdict != "pass" and deciding[0]:
-        alike = deciding if failed else [name for name in deciding if decisions[name].sentence == sentence]
+        alike = [name for name in deciding if decisions[name].sentence == sentence]
         sentence = f"{', '.join(alike)}: {sentence}"
     return RepeatDecision(
         state="continue" if continues else "decided",

@@ -55,13 +55,18 @@ def explain_scenario_verdict(repetition: Repetition, runs: Sequence[Verdict]) ->
 
 def list_attempts(runs: Sequence[Verdict]) -> list[str]:
     """Describe every run of a scenario, if it has several and one of them was undecided. Equal results share a line."""
-    if len(runs) < 2 or all(run.verdict in ("pass", "fail") for run in runs):
+    if len(runs) < 2 or all(run.verdict in ("pass", "fail") and not _list_excused(run) for run in runs):
         return []
     numbers: dict[str, list[str]] = {}
     for number, run in enumerate(runs, 1):
         reason = (" on a busy machine" if run.busy else "") if run.verdict == "pass" else f": {explain_run_verdict(run)}"
+        reason += "".join(f"; {miss}" for miss in _list_excused(run) if run.verdict == "fail")
         numbers.setdefault(run.verdict + reason, []).append(str(number))
     return [f"run{'s' * (len(own) > 1)} {', '.join(own)}: {result}" for result, own in numbers.items()]
+
+
+def _list_excused(run: Verdict) -> list[str]:
+    return [finding.sentence for finding in run.findings if finding.excused and not finding.informational]
 
 
 def find_scenario_hint(repetition: Repetition, runs: Iterable[Verdict]) -> str:
