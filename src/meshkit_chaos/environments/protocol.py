@@ -251,6 +251,15 @@ class PullsTogether(Protocol):
 
 
 @runtime_checkable
+class KillsTogether(Protocol):
+    """An environment that can kill several members before any of them notices the death of another."""
+
+    async def kill_together(self, members: Collection[str]) -> None:
+        """Kill the members, without waiting for their exit. The action ``Kill`` follows for each of them."""
+        ...
+
+
+@runtime_checkable
 class ShapesTogether(Protocol):
     """An environment that applies a network fault to all its links at once, because each separate action is slow."""
 

@@ -102,7 +102,19 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
     is_suspect = (
         result.anomalies or disagreement or not any(read for _, read in ends) or _find_unreadable_values(record, workload)
     )
+    finding = _require_data_on_disk(finding, record) if verdict == "pass" and workload.writes and not lost else finding
     return structs.replace(finding, lacks_evidence=True) if verdict == "inconclusive" and not is_suspect else finding
+
+
+def _require_data_on_disk(passed: Finding, record: Record) -> Finding:
+    """Make a pass inconclusive if a power loss found the disks of all its targets unchanged."""
+    idle = {(one.node, one.member) for _, one in record.of(ev.EffectObserved) if one.detail == ev.DISK_UNCHANGED}
+    node = next((one.node for one in fault_windows(record) if all((one.node, name) in idle for name in one.members)), "")
+    if not node:
+        return passed
+    sentence = f"{passed.sentence}; but the power loss ({node}) tested nothing: no target's disk had changed since it was ready"
+    hint = "make the members keep their data in ${member.dir}, and not behind a symbolic link"
+    return structs.replace(passed, verdict="inconclusive", sentence=sentence, hint=hint)
 
 
 def _add_final_read_advice(hint: str, workload: Workload, verdict: VerdictName, doubt: str, *, has_loss: bool) -> str:

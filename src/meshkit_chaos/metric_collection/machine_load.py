@@ -6,6 +6,7 @@ the reason. Nothing raises, because missing host metrics do not invalidate a run
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -64,16 +65,16 @@ class MachineSampler:
     async def run(self) -> None:
         """Sample the machine's load once per second until stopped."""
         while await self._ticker.next() is not None:
-            self._sample_once()
-        self._sample_once()
+            await self._sample_once()
+        await self._sample_once()
 
-    def _sample_once(self) -> None:
+    async def _sample_once(self) -> None:
         """Read the machine's load and pass the samples to the callback, unless no time has passed since the last reading."""
         start = self._clock.monotonic_ns()
         if start <= self._last:
             return
         self._last = start
-        samples, failed = self._machine.read_load()
+        samples, failed = await asyncio.to_thread(self._machine.read_load)
         end = max(start, self._clock.monotonic_ns())
         self._on_round(Round(source=MACHINE, tick=start, start=start, end=end, failed=failed), {MACHINE: samples})
 

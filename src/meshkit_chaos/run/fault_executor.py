@@ -8,14 +8,15 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Final, Protocol
+from typing import Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.protocol import (
     Environment,
+    KillsTogether,
     PlacesMembers,
     PreparesFaults,
     PullsTogether,
@@ -75,28 +76,31 @@ _FINAL_OBSERVE_TIMEOUT_S: Final = 3.0
 _LATE_EFFECT_POLL_INTERVAL_S: Final = 1.0
 
 
-class EventWriter(Protocol):
-    """A callback that appends an event to the journal and passes it to the state machine.
-
-    With ``sync``, the event is on disk when the call returns, or JournalUnwritable is raised.
-    """
-
-    def __call__(self, event: ev.AnyEvent, *, sync: bool = False) -> None: ...
+async def _no_journal() -> None:
+    """Sync nothing."""
 
 
 class FaultExecutor:
     """Injects, adjusts and reverts the faults of one run's plan in one environment.
 
-    ``emit`` records an event in the journal. ``notify`` sends an input to the run's state machine without recording it.
+    ``emit`` records an event in the journal, and ``sync`` waits until the journal is on disk. Both raise JournalUnwritable if
+    an intent cannot be recorded. ``notify`` sends an input to the run's state machine without recording it.
     """
 
     def __init__(
-        self, plan: Plan, environment: Environment, clock: Clock, *, emit: EventWriter, notify: Callable[[do.Input], None]
+        self,
+        plan: Plan,
+        environment: Environment,
+        clock: Clock,
+        *,
+        emit: Callable[[ev.AnyEvent], None],
+        notify: Callable[[do.Input], None],
+        sync: Callable[[], Awaitable[None]] = _no_journal,
     ) -> None:
         self._plan = plan
         self._environment = environment
         self._clock = clock
-        self._emit = emit
+        self._emit, self._sync = emit, sync
         self._notify = notify
         self._injections: dict[str, _Injection] = {}
         self._unconfirmed: set[str] = set()
@@ -154,6 +158,7 @@ class FaultExecutor:
             limit = self._lever_timeout(len(injection.intent.calls))
             calls = injection.intent.calls
             with self._active.changing(members):
+                await self._sync()
                 async with detect_start(
                     self._environment, self._clock, calls, replacing=before, on_slow_start=partial(self._record_start, node.id)
                 ) as running:
@@ -215,7 +220,8 @@ class FaultExecutor:
         calls = proof.fault.inject(aim)
         limit = self._lever_timeout(len(calls))
         try:
-            self._emit(ev.AdjustIntended(node=node.id, injection=node.injection, calls=calls), sync=True)
+            self._emit(ev.AdjustIntended(node=node.id, injection=node.injection, calls=calls))
+            await self._sync()
             with self._active.changing(aim.targets):
                 proof.adjust(aim)
                 await self._pull_levers(calls, limit, lasting=_hold_duration(node.step, aim.lasting))
@@ -241,9 +247,12 @@ class FaultExecutor:
                 return
             starts = tuple(itertools.takewhile(lambda call: isinstance(call, Start), reversed(calls)))[::-1]
             others = calls[: len(calls) - len(starts)]
+            if isinstance(self._environment, KillsTogether) and len(others) > 1 and isinstance(others[0], Kill):
+                kills = itertools.takewhile(lambda call: isinstance(call, Kill), others)
+                await self._environment.kill_together([call.member for call in kills])
             if self._must_run_at_once(others):
                 await self._pull_at_once(others, until=until)
-            elif any(lever_name(call) in DESTRUCTIVE_CONDITIONS for call in others):  # a later target would have time to sync
+            elif any(lever_name(call) in DESTRUCTIVE_CONDITIONS for call in others):  # replacing a disk takes a while
                 for _, batch in itertools.groupby(others, key=lever_name):
                     await self._pull_at_once(tuple(batch), until=until)
             else:
@@ -455,7 +464,7 @@ class FaultExecutor:
         self._active.only_reverts_remain = all(
             one.id in self._injections for one in self._plan.nodes if isinstance(one, InjectNode)
         )
-        self._emit(intent, sync=True)
+        self._emit(intent)
         return injection
 
     async def _observe(self) -> dict[str, MemberState]:
@@ -585,7 +594,7 @@ class FaultExecutor:
         with self._active.changing(members):
             while time_left:  # time in which the runner was stalled does not count against the limit
                 until, stalled = self._clock.monotonic_ns() + time_left, self.stalls.total
-                self._emit(ev.RevertIntended(node=node, members=members, calls=calls, deadline=max(until, ready_by)), sync=True)
+                self._emit(ev.RevertIntended(node=node, members=members, calls=calls, deadline=max(until, ready_by)))
                 while True:
                     tries += 1
                     crashed |= await self._find_crashed(injection) if problem else set()
@@ -602,9 +611,7 @@ class FaultExecutor:
                 time_left = self.stalls.total - stalled if problem else 0
         if problem:
             self._record_failed_starts(node)
-            self._emit(
-                ev.RevertFailed(node=node, reason=problem, running=first_start.since if first_start else None), sync=True
-            )
+            self._emit(ev.RevertFailed(node=node, reason=problem, running=first_start.since if first_start else None))
             return
         if calls and (was_down or any(isinstance(call, Start) for call in injection.intent.calls)):
             self.failed_starts.watch(node, members, fault=injection.intent.fault, now=self._clock.monotonic_ns())
@@ -614,7 +621,7 @@ class FaultExecutor:
         started = first_start or running  # further tries only waited for a slow member, which is part of its recovery
         if isinstance(hit := injection.proof.condition, ProcessHit) and hit.act != "pause" and not was_down:
             started.not_before, started.since = None, began  # so is the time that its supervisor takes
-        self._emit(ev.RevertDone(node=node, running=started.since, starting=started.not_before), sync=True)
+        self._emit(ev.RevertDone(node=node, running=started.since, starting=started.not_before))
 
     def _time_to_become_ready(self, calls: tuple[LeverCall, ...]) -> int:
         """Return the ns that the starts among the calls must get. Less would hide a member that never becomes ready."""
@@ -623,7 +630,7 @@ class FaultExecutor:
 
     def _record_start(self, node: str, running: int) -> None:
         """Record a start now, so that a missed limit is still known if the runner is killed while it waits."""
-        self._emit(ev.MembersStarted(node=node, running=running), sync=True)
+        self._emit(ev.MembersStarted(node=node, running=running))
 
     async def _try_undo(self, injection: _Injection, calls: tuple[LeverCall, ...], *, until: int, last_error: str) -> str:
         """Run the undo calls of an injection once. Return the error, or an empty string on success."""

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from typing import Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.run.fault_executor import EventWriter
 from meshkit_chaos.run.live_indicators import LiveIndicators
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.model import CheckPrerequisite, IndicatorPrerequisite, MembersPrerequisite, Prerequisite
@@ -20,7 +20,7 @@ _CHECK_TIMEOUT: Final = Duration(10**9)
 
 
 async def check_prerequisites(
-    plan: Plan, environment: Environment, live: LiveIndicators, clock: Clock, *, emit: EventWriter
+    plan: Plan, environment: Environment, live: LiveIndicators, clock: Clock, *, emit: Callable[[ev.AnyEvent], None]
 ) -> bool:
     """Check and record every prerequisite, and return whether all are met.
 

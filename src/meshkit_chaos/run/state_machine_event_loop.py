@@ -103,7 +103,7 @@ class Engine:
         self._action_tasks: set[asyncio.Task[None]] = set()
         self._cleanup_tasks: set[asyncio.Task[None]] = set()
         self._timers: list[asyncio.TimerHandle] = []
-        self._executor = FaultExecutor(plan, environment, clock, emit=self.emit, notify=self._notify)
+        self._executor = FaultExecutor(plan, environment, clock, emit=self.emit, notify=self._notify, sync=self._sync_journal)
         self._executor.restores_versions = not deploys
         sink = SampleSink(
             record=self._append,
@@ -192,6 +192,14 @@ class Engine:
             return self._journal.append(event, sync=sync).t
         except JournalUnwritable:
             return self._clock.monotonic_ns()
+
+    async def _sync_journal(self) -> None:
+        """Put an intent on disk before its action. A thread waits for the disk, so that requests keep flowing."""
+        try:
+            await asyncio.to_thread(self._journal.sync)
+        except JournalUnwritable as error:
+            self._on_journal_error(error)
+            raise
 
     def _on_journal_error(self, error: JournalUnwritable) -> None:
         """Handle the first failed journal write: release the reserved disk space, and notify the state machine."""
@@ -397,7 +405,7 @@ class Engine:
         verified = (name for name in scenario.rollback.verify if live.last(name).state == "good")
         self._good_before = list(dict.fromkeys((*scenario.steady_state.indicators, *verified)))
         self._added_before = self._workloads.added_values()
-        self.emit(ev.FingerprintTaken(when="before", members=self._before, executables=executables or UNSET), sync=True)
+        self.emit(ev.FingerprintTaken(when="before", members=self._before, executables=executables or UNSET))
 
     async def _await_condition(self, node_id: str) -> None:
         """Wait until the indicator of an ``until`` step reaches the required state, and record whether it did in time."""
@@ -473,7 +481,7 @@ class Engine:
             for role, message in (await describe_moved_roles(self._environment, self._executor.first_holders)).items():
                 self.emit(ev.ProblemNoted(where=f"role {role}", message=message))
         self._verified_clean = not differences
-        self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences), sync=True)
+        self.emit(ev.EnvironmentVerified(clean=not differences, differences=differences))
 
     async def _restore_first_version(self, differences: tuple[str, ...]) -> tuple[str, ...]:
         """Undo the upgrade of a persistent system, which no objective may measure. Return how the members then differ."""

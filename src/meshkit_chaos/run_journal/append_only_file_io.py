@@ -133,6 +133,13 @@ class Journal:
             reader(entry)
         return entry
 
+    def sync(self) -> None:
+        """Make all events so far survive a crash of the machine. Any thread may call this. Raises JournalUnwritable."""
+        try:
+            os.fsync(self._descriptor)
+        except OSError as error:
+            raise _unwritable_error(self._folder, error) from error
+
     def append_from_reserve(self, event: ev.AnyEvent) -> None:
         """Append and sync one event, releasing the reserved disk space if necessary. Raises JournalUnwritable."""
         try:

@@ -326,6 +326,8 @@ NOT_RECOVERED: Final = frozenset({PROCESS_UNSTABLE, NOT_SUPERVISED})
 """The ``detail`` of a ``member.died`` event after a fault on a single process."""
 MOVED: Final = "the member is ready on another node"
 """The ``detail`` of the ``effect.observed`` event after which a drain no longer explains that a member does not respond."""
+DISK_UNCHANGED: Final = "nothing on its disk had changed since it was ready"
+"""The ``detail`` of an ``effect.observed`` event if a power loss had nothing to discard."""
 REDEPLOYED: Final = "somebody deployed it anew"
 """The prefix of the ``detail`` of a ``member.died`` event if the member was redeployed from outside the run."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import signal
 from collections.abc import Callable, Iterable
@@ -55,7 +56,7 @@ class LocalProcessTable:
         self._find = find
 
     async def running(self) -> list[ListedProcess]:
-        return [_describe(process) for process in self._find()]
+        return await asyncio.to_thread(lambda: [_describe(process) for process in self._find()])
 
     async def still_alive(self, targets: Iterable[MarkedProcess]) -> list[MarkedProcess]:
         """Read only the given processes, because scanning all processes is slow."""
@@ -68,7 +69,7 @@ class LocalProcessTable:
             signal_process(process, signum)
 
     async def end_member(self) -> None:
-        await self.send(self._find(), signal.SIGKILL)
+        await self.send(await asyncio.to_thread(self._find), signal.SIGKILL)
 
 
 def _describe(process: MarkedProcess) -> ListedProcess:

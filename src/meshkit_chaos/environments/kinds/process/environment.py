@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import signal
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -43,7 +43,6 @@ from meshkit_chaos.environments.kinds.process.member_readiness_wait import (
     NO_TIME,
     wait_for_client_exit,
     wait_until_ready,
-    wait_until_visible,
 )
 from meshkit_chaos.environments.kinds.process.pid_lookup_and_signals import MemberProcesses
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import account_to_switch_to
@@ -88,19 +87,19 @@ from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
 
 
 async def fetch_link_layers(
-    network: IsolatedNetwork | None, is_switch_running: Callable[[], bool]
+    network: IsolatedNetwork | None, is_switch_running: Callable[[], Awaitable[object]]
 ) -> dict[str, dict[str, PacketCounts]]:
     """Return the packet counts of the active network faults in the members' isolated network, by member and fault id.
 
     The result is empty if there is no such network, or its packet switch process is gone. Raises EnvironmentProblem if the
     packet switch is running but does not respond.
     """
-    if network is None or not is_switch_running():
+    if network is None or not await is_switch_running():
         return {}
     try:
         return await network.active_layers()
     except EnvironmentProblem:
-        if is_switch_running():
+        if await is_switch_running():
             raise
         return {}
 
@@ -241,6 +240,7 @@ class ProcessEnvironment:
             verify_running_binaries([member], self._state_of(member.name))
         for disk in disks:  # what was installed and set up must survive
             await asyncio.to_thread(sync_disk, disk)
+            await asyncio.to_thread(self._conditions.stored_data.note_ready, disk)
         return members
 
     @property
@@ -256,8 +256,8 @@ class ProcessEnvironment:
         """
         if self._description.ready is None:
             await asyncio.sleep(_STARTUP_GRACE_S)
-        self._processes.require_inspectable(self._long_running)
-        self._processes.finish_launch(self._long_running)
+        await self._processes.require_inspectable(self._long_running)
+        await self._processes.finish_launch(self._long_running)
         members = await self.members()
         for member in members:
             spec = self._specs[member.name]
@@ -286,9 +286,9 @@ class ProcessEnvironment:
 
     async def _running_with_digests(self) -> dict[str, tuple[MarkedProcess, ...]]:
         """Return each member's processes, after the digests of their binaries have been cached."""
-        running = self._processes.running()
+        running = await self._processes.scan()
         waited = await hash_new_binaries(found[0].pid for found in running.values())
-        return self._processes.running() if waited else running
+        return await self._processes.scan() if waited else running
 
     async def members(self) -> tuple[MemberUp, ...]:
         running = await self._running_with_digests()
@@ -306,7 +306,7 @@ class ProcessEnvironment:
             case Kill():
                 await self._signal(spec, signal.SIGKILL)
             case Stop():
-                drain_settings = self._description.drain if call.drain and spec.name in self._processes.running() else None
+                drain_settings = self._description.drain if call.drain and await self._processes.of_member(spec.name) else None
                 await drain(spec.name, drain_settings, self.check)
                 async with self._conditions.lift_throttles_if_slow(spec, after_s=self._description.stop_within.seconds / 2):
                     await self._processes.stop(spec.name, within=self._description.stop_within)
@@ -328,6 +328,9 @@ class ProcessEnvironment:
             case Join():
                 await self._join(spec)
 
+    async def kill_together(self, members: Collection[str]) -> None:
+        await self._processes.kill_together(members)
+
     async def _join(self, spec: MemberSpec) -> None:
         """Add a member to the cluster and start it.
 
@@ -341,26 +344,28 @@ class ProcessEnvironment:
 
     async def _start(self, spec: MemberSpec) -> None:
         """Launch a member unless it is running, and wait until it is ready."""
-        if spec.name in self._processes.running():
+        await self._processes.finish_stopping(spec.name)
+        if await self._processes.of_member(spec.name):
             await self._wait_until_ready(spec)
             return
-        self._processes.require_inspectable([spec.name])
+        await self._processes.require_inspectable([spec.name])
         await self._spawn(spec)
         try:
             await self._wait_until_ready(spec)
-            if self._description.readiness_check_of(spec.name) is None and self._processes.has_exited(spec.name):
+            if self._description.readiness_check_of(spec.name) is None and await self._processes.has_exited(spec.name):
                 message = f"member {spec.name} exited right after it was started"
                 raise ExitedAtStartUp(message, hint=await self.last_output(spec.name), member=spec.name)
         finally:
-            self._processes.finish_launch([spec.name])
+            await self._processes.finish_launch([spec.name])
             await self._conditions.reapply_after_start(spec, ready=True)
 
     async def start_without_waiting(self, member: str) -> None:
-        if member not in self._processes.running():
-            self._processes.require_inspectable([member])
+        await self._processes.finish_stopping(member)
+        if not await self._processes.of_member(member):
+            await self._processes.require_inspectable([member])
             await self._spawn(self._specs[member])
-            await wait_until_visible(lambda: member in self._processes.running() or self._processes.has_exited(member))
-            self._processes.finish_launch([member])
+            await self._processes.wait_until_visible(member)
+            await self._processes.finish_launch([member])
             await self._conditions.reapply_after_start(self._specs[member], ready=True)
 
     async def _signal(self, spec: MemberSpec, signum: signal.Signals) -> None:
@@ -398,7 +403,7 @@ class ProcessEnvironment:
                 f"environment {self._description.name} has no isolated network, which network faults need",
                 hint="add `network: isolated` to the environment file",
             )
-        if isinstance(call, Shape) or SWITCH in self._processes.running():
+        if isinstance(call, Shape) or await self._processes.of_member(SWITCH):
             await self._network.change(call)
 
     async def observe(self) -> dict[str, MemberState]:
@@ -406,10 +411,11 @@ class ProcessEnvironment:
 
         Raises EnvironmentProblem if a member is running but cannot be inspected.
         """
-        link_layers = await fetch_link_layers(self._network, lambda: SWITCH in self._processes.running())
+        link_layers = await fetch_link_layers(self._network, partial(self._processes.of_member, SWITCH))
         running = await self._running_with_digests()
-        self._processes.require_inspectable(running.keys() ^ self._long_running.keys())
-        self._processes.shared_memory.record_new(process.pid for found in running.values() for process in found)
+        await self._processes.require_inspectable(running.keys() ^ self._long_running.keys())
+        pids = [process.pid for found in running.values() for process in found]
+        await asyncio.to_thread(self._processes.shared_memory.record_new, pids)
         names = (*self._long_running, *(() if self._network is None else (SWITCH,)))
         membership = {} if self._description.membership is None else await self._membership_client().membership()
         states = {
@@ -436,16 +442,18 @@ class ProcessEnvironment:
         """
         running = await self._running_with_digests()
 
-        def observe_member(name: str) -> MemberState | EnvironmentProblem:
+        async def observe_member(name: str) -> MemberState | EnvironmentProblem:
             try:
-                self._processes.require_inspectable([name] if name not in running else ())
+                await self._processes.require_inspectable([name] if name not in running else ())
             except EnvironmentProblem as error:
                 return error
             return build_member_state(
                 self._specs.get(name), running.get(name), self._launches, self._state_of(name).binaries, {}
             )
 
-        return {name: observe_member(name) for name in (*self._long_running, *(() if self._network is None else (SWITCH,)))}
+        return {
+            name: await observe_member(name) for name in (*self._long_running, *(() if self._network is None else (SWITCH,)))
+        }
 
     async def last_output(self, member: str) -> str:
         return self._log_tail(member)
@@ -533,10 +541,17 @@ class ProcessEnvironment:
         spec = self._conditions.prepare_spec(spec)
         self._log_offsets[spec.name] = log_size(spec)
         async with self._checker.location_of(spec.name).launch_prefix() as prefix:
-            child = spawn(
-                spec, marker=self.marker, secrets=self.secrets, binaries=self._state_of(spec.name).binaries, prefix=prefix
-            )
-            self._processes.add(child, member=spec.name)
+            binaries = self._state_of(spec.name).binaries
+
+            def launch() -> None:
+                child = spawn(spec, marker=self.marker, secrets=self.secrets, binaries=binaries, prefix=prefix)
+                self._processes.add(child, member=spec.name)
+
+            launching = asyncio.get_running_loop().run_in_executor(None, launch)
+            try:
+                await asyncio.shield(launching)
+            finally:  # a rollback must not begin while a member is still being launched
+                await asyncio.wait([launching])
         await self._conditions.reapply_after_start(spec, ready=False)
 
     def launched_at(self, member: str) -> int:
@@ -551,7 +566,7 @@ class ProcessEnvironment:
         ):
             await self._processes.end(member, within=self._description.stop_within)
         await self._spawn(self._specs[member])
-        await wait_until_visible(lambda: member in self._processes.running() or self._processes.has_exited(member))
+        await self._processes.wait_until_visible(member)
 
     async def _wait_until_ready(self, spec: MemberSpec, spent: Duration = NO_TIME) -> None:
         """Wait until a member passes its readiness check or, if it has none, until its process can be found.
@@ -560,17 +575,16 @@ class ProcessEnvironment:
         """
         ready = self._description.readiness_check_of(spec.name)
         if ready is not None:
-            has_exited = partial(self._processes.has_exited, spec.name) if not spec.once else lambda: False
             await wait_until_ready(
                 spec,
                 ready,
                 check_member=partial(self.check, detailed=False),
-                has_exited=has_exited,
+                has_exited=partial(self._processes.has_exited, spec.name),
                 last_output=partial(self._log_tail, spec.name),
                 spent=spent,
             )
         elif not spec.once:
-            await wait_until_visible(lambda: spec.name in self._processes.running() or self._processes.has_exited(spec.name))
+            await self._processes.wait_until_visible(spec.name)
 
     async def _wait_for_client_exit(self, spec: MemberSpec) -> None:
         """Wait until a one-off client exits. Raises EnvironmentProblem if it fails or takes too long."""

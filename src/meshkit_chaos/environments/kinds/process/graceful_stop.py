@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import signal
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
@@ -24,7 +24,7 @@ _TEARDOWN_POLL_INTERVAL_S: Final = 0.02
 _GENERATIONS: Final = 3
 _ORPHAN_GRACE_SHARE: Final = 0.25
 """The share of a member's timeout in which processes that outlive the main one may exit without a signal."""
-ListProcesses = Callable[[], tuple[MarkedProcess, ...]]
+ListProcesses = Callable[[], Awaitable[tuple[MarkedProcess, ...]]]
 
 
 async def stop_gracefully(member: str, list_processes: ListProcesses, *, within: Duration) -> None:
@@ -37,7 +37,7 @@ async def stop_gracefully(member: str, list_processes: ListProcesses, *, within:
             await _terminate_main_process(list_processes)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(within.seconds * _ORPHAN_GRACE_SHARE):
-                    await _wait_until(lambda: not list_processes())
+                    await _wait_for_exit(list_processes)
             await _terminate_remaining(list_processes)
     except TimeoutError:
         raise EnvironmentProblem(
@@ -49,16 +49,16 @@ async def stop_gracefully(member: str, list_processes: ListProcesses, *, within:
 
 async def _terminate_main_process(list_processes: ListProcesses) -> None:
     """Send SIGTERM to a member's main process and wait for it to exit."""
-    if running := list_processes():
+    if running := await list_processes():
         main = running[0]
         process_lookup_by_marker.signal_process(main, signal.SIGTERM)
-        await _wait_until(lambda: main.identity not in {process.identity for process in list_processes()})
+        await _wait_for_exit(list_processes, only=main.identity)
 
 
 async def _terminate_remaining(list_processes: ListProcesses) -> None:
     """Send SIGTERM once to each remaining process, including new ones, until none is left."""
     signalled: set[str] = set()
-    while remaining := list_processes():
+    while remaining := await list_processes():
         for process in remaining:
             if process.identity not in signalled:
                 process_lookup_by_marker.signal_process(process, signal.SIGTERM)
@@ -66,8 +66,9 @@ async def _terminate_remaining(list_processes: ListProcesses) -> None:
         await asyncio.sleep(_POLL_INTERVAL_S)
 
 
-async def _wait_until(done: Callable[[], bool]) -> None:
-    while not done():  # noqa: ASYNC110  # other processes offer no event to wait for
+async def _wait_for_exit(list_processes: ListProcesses, *, only: str = "") -> None:
+    """Wait until all processes have exited, or ``only`` the one with that identity. They offer no event to wait for."""
+    while any(only in ("", process.identity) for process in await list_processes()):  # noqa: ASYNC110
         await asyncio.sleep(_POLL_INTERVAL_S)
 
 

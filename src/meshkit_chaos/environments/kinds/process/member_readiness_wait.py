@@ -20,7 +20,6 @@ from meshkit_chaos.slo import Check, CheckResult, Duration
 NO_TIME: Final = Duration(0)
 _CHECK_TIMEOUT: Final = Duration(500 * 10**6)
 _POLL_INTERVAL_S: Final = 0.025
-_MAX_VISIBILITY_POLLS: Final = 40
 RunCheck = Callable[[str, Check, Duration], Awaitable[CheckResult]]
 
 
@@ -29,7 +28,7 @@ async def wait_until_ready(
     ready: ReadinessCheck,
     *,
     check_member: RunCheck,
-    has_exited: Callable[[], bool],
+    has_exited: Callable[[], Awaitable[bool]],
     last_output: Callable[[], str],
     spent: Duration = NO_TIME,
 ) -> None:
@@ -41,7 +40,7 @@ async def wait_until_ready(
     try:
         async with asyncio.timeout(ready.within.seconds - spent.seconds):
             while not last.ok:
-                if has_exited():
+                if not spec.once and await has_exited():
                     raise ExitedAtStartUp(
                         f"member {spec.name} exited before it was ready", hint=last_output(), member=spec.name
                     )
@@ -54,17 +53,6 @@ async def wait_until_ready(
     except asyncio.CancelledError as error:
         error.add_note(f"member {spec.name} was not ready: {last.detail}")
         raise
-
-
-async def wait_until_visible(is_visible: Callable[[], bool]) -> None:
-    """Wait up to a second for a newly started process to be found by a scan of ``/proc``, which works just after exec.
-
-    This stands in for readiness when a member has no readiness check.
-    """
-    for _ in range(_MAX_VISIBILITY_POLLS):
-        if is_visible():
-            return
-        await asyncio.sleep(_POLL_INTERVAL_S)
 
 
 async def wait_for_client_exit(

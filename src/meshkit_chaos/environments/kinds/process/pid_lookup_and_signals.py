@@ -10,9 +10,13 @@ import asyncio
 import contextlib
 import signal
 import subprocess
-from collections.abc import Iterable, Mapping
+import threading
+from collections.abc import Collection, Iterable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
+
+import msgspec
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments import process_lookup_by_marker
@@ -23,10 +27,13 @@ from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, i
 from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.slo import Duration
 
 _SIGNAL_TIMEOUT_S: Final = 2.0
 _EXIT_TIMEOUT_S: Final = 30
+_VISIBILITY_POLL_S: Final = 0.025
+_MAX_VISIBILITY_POLLS: Final = 40
 _TEARDOWN_GRACE_S: Final = 1.0
 """How long members get to exit by themselves at teardown, and release resources outside the data directory."""
 
@@ -43,6 +50,7 @@ class MemberProcesses:
         self.spawned_at: dict[str, int] = {}
         self.launches, self.shared_memory = LaunchRecords(Path(data)), SharedMemoryTracker(Path(data))
         self._marker, self._data, self._secrets = marker, data, secrets
+        self._scanning = threading.Lock()
         self._children: dict[int, subprocess.Popen[bytes]] = {}
         self._known: dict[str, MarkedProcess] = {}
         """The running and the exiting processes, by identity. A scan cannot find the exiting ones."""
@@ -54,25 +62,33 @@ class MemberProcesses:
             self.spawned[member], self.spawned_at[member] = child, SystemClock().monotonic_ns()
             self.launches.record(member, self._launch_argv(self.specs[member]), pid=child.pid)
 
-    def finish_launch(self, members: Iterable[str]) -> None:
+    async def finish_launch(self, members: Iterable[str]) -> None:
         """Record that the current processes of these newly started members belong to their latest launch.
 
         A daemon may have moved to a new Unix session while it started.
         """
-        running = self.running()
+        running = await self.scan()
         for member in members:
             self.launches.add_sessions(member, running.get(member, ()))
 
     def running(self) -> dict[str, tuple[MarkedProcess, ...]]:
-        """Return each member's live processes, with the main process first."""
-        for child in self._children.values():
-            child.poll()
-        found: dict[str, tuple[MarkedProcess, ...]] = {}
-        for process in process_lookup_by_marker.find_marked(self._marker):
-            found[process.member] = (*found.get(process.member, ()), process)
-        live = {process.identity: process for processes in found.values() for process in processes}
-        self._known = live | {key: one for key, one in self._known.items() if key not in live and is_exiting(one)}
+        """Return each member's live processes, with the main process first. On an event loop, use ``scan``."""
+        with self._scanning:
+            for child in tuple(self._children.values()):
+                child.poll()
+            found: dict[str, tuple[MarkedProcess, ...]] = {}
+            for process in process_lookup_by_marker.find_marked(self._marker):
+                found[process.member] = (*found.get(process.member, ()), process)
+            live = {process.identity: process for processes in found.values() for process in processes}
+            self._known = live | {key: one for key, one in self._known.items() if key not in live and is_exiting(one)}
         return found
+
+    async def scan(self) -> dict[str, tuple[MarkedProcess, ...]]:
+        """Return each member's live processes, without holding up the workloads and the sampling."""
+        return await asyncio.to_thread(self.running)
+
+    async def of_member(self, member: str) -> tuple[MarkedProcess, ...]:
+        return (await self.scan()).get(member, ())
 
     async def wait_for_exiting(self, member: str) -> None:
         """Wait until a member's exiting processes have released their ports and locks. Raises EnvironmentProblem."""
@@ -86,29 +102,52 @@ class MemberProcesses:
                 )
             await asyncio.sleep(0.002)
 
-    def has_exited(self, member: str) -> bool:
+    async def has_exited(self, member: str) -> bool:
         """Return whether a member has no processes left.
 
         Our own child process is polled too, because the environment variable that identifies it is unreadable just after exec.
         """
         spawned = self.spawned.get(member)
-        return (spawned is None or spawned.poll() is not None) and member not in self.running()
+        return (spawned is None or spawned.poll() is not None) and not await self.of_member(member)
+
+    async def wait_until_visible(self, member: str) -> None:
+        """Wait up to a second for a new process to be found by a scan, which works just after exec, or to exit."""
+        for _ in range(_MAX_VISIBILITY_POLLS):
+            if await self.of_member(member) or await self.has_exited(member):
+                return
+            await asyncio.sleep(_VISIBILITY_POLL_S)
+
+    async def kill_together(self, members: Collection[str]) -> None:
+        """Kill all processes of these members, so that none of them can react to the death of another."""
+
+        def find() -> list[MarkedProcess]:
+            running = self.running()
+            found = [process for member in members for process in running.get(member, ())]
+            self.shared_memory.record_mapped(process.pid for process in found)
+            return sorted(found, key=lambda process: process is not running[process.member][0])
+
+        found = await asyncio.to_thread(find)
+        # Parents freeze first and die last, because a parent is notified when its child stops or exits.
+        for process in found:
+            process_lookup_by_marker.signal_process(process, signal.SIGSTOP)
+        for process in reversed(found):
+            process_lookup_by_marker.signal_process(process, signal.SIGKILL)
 
     async def signal(self, member: str, signum: signal.Signals) -> None:
         """Signal all processes of a member and wait until the signal has taken effect. Raises EnvironmentProblem."""
+        if signum == signal.SIGKILL:
+            await self.kill_together([member])
         waited = 0.0
         while True:
-            found = self.running().get(member, ())
+            found = await self.of_member(member)
             if signum == signal.SIGCONT:  # a SIGSTOP can still be pending, for example during disk I/O
                 for process in reversed(found):  # `su` stops itself again if its child is still stopped
                     process_lookup_by_marker.signal_process(process, signum)
             pending = [process for process in found if not signal_took_effect(process, signum)]
             if not pending:
                 if not found:
-                    self.require_inspectable([member])
+                    await self.require_inspectable([member])
                 return
-            if signum == signal.SIGKILL and not waited:
-                self.shared_memory.record_mapped(process.pid for process in pending)
             for process in pending:
                 process_lookup_by_marker.signal_process(process, signum)
             if waited > _SIGNAL_TIMEOUT_S:
@@ -118,21 +157,39 @@ class MemberProcesses:
 
     async def stop(self, member: str, *, within: Duration) -> None:
         """Stop a member with SIGTERM and wait for it to exit. Raises EnvironmentProblem on timeout."""
-        await stop_gracefully(member, lambda: self.running().get(member, ()), within=within)
-        self.require_inspectable([member])
+        with contextlib.suppress(OSError):  # a rollback must work on a full disk
+            signalled = [process.identity for process in await self.of_member(member)]
+            self._stop_file(member).write_bytes(encode((SystemClock().monotonic_ns() + within.ns, signalled)))
+        await stop_gracefully(member, partial(self.of_member, member), within=within)
+        await self.require_inspectable([member])
+
+    async def finish_stopping(self, member: str) -> None:
+        """End a member that an earlier ``stop``, in any process, left exiting. It gets the rest of its time to exit."""
+        try:
+            deadline, signalled = decode(self._stop_file(member).read_bytes(), tuple[int, set[str]])
+        except (OSError, msgspec.DecodeError):
+            return
+        while any(process.identity in signalled for process in await self.of_member(member)):
+            if SystemClock().monotonic_ns() >= deadline:
+                await self.signal(member, signal.SIGKILL)
+            await asyncio.sleep(_VISIBILITY_POLL_S)
+        self._stop_file(member).unlink(missing_ok=True)
+
+    def _stop_file(self, member: str) -> Path:
+        return Path(self._data, f".{member}.stopping")
 
     async def end(self, member: str, *, within: Duration) -> None:
         """Stop a member with SIGTERM, and kill it if it does not exit in time."""
         with contextlib.suppress(EnvironmentProblem):
-            await stop_gracefully(member, lambda: self.running().get(member, ()), within=within)
+            await stop_gracefully(member, partial(self.of_member, member), within=within)
         await self.signal(member, signal.SIGKILL)
 
-    def require_inspectable(self, names: Iterable[str]) -> None:
+    async def require_inspectable(self, names: Collection[str]) -> None:
         """Raise EnvironmentProblem if one of these members is running but its process cannot be inspected.
 
         Such a member could be neither observed nor found again after the runner dies.
         """
-        for process in self._find_hidden(names):
+        for process in await asyncio.to_thread(self._find_hidden, names) if names else ():
             raise EnvironmentProblem(
                 f"member {process.member} is running (pid {process.pid}), but this user cannot inspect its process, so the "
                 "tool can neither observe it nor find it for a rollback",
@@ -167,7 +224,7 @@ class MemberProcesses:
         specs = {name: self.specs[name] for name in names if name in self.specs}
         if not specs:
             return ()
-        children = {child.pid: name for name, child in self.spawned.items() if name in specs and child.poll() is None}
+        children = {child.pid: name for name, child in tuple(self.spawned.items()) if name in specs and child.poll() is None}
         argvs = {name: self._launch_argv(spec) for name, spec in specs.items()}
         return process_lookup_by_marker.find_hidden(argvs, data=self._data, children=children)
 

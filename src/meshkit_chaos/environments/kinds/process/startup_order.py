@@ -31,7 +31,7 @@ class StartSteps:
     start: Callable[[MemberSpec], Awaitable[None]]
     until_ready: Callable[[MemberSpec, Duration], Awaitable[None]]
     until_done: Callable[[MemberSpec], Awaitable[None]]
-    has_exited: Callable[[str], bool]
+    has_exited: Callable[[str], Awaitable[bool]]
 
 
 async def start_in_order(specs: Sequence[MemberSpec], steps: StartSteps, *, within: Duration) -> None:
@@ -50,7 +50,7 @@ async def start_in_order(specs: Sequence[MemberSpec], steps: StartSteps, *, with
         if client.once:
             await steps.until_done(client)
     for member in members:
-        if clients and steps.has_exited(member.name):  # it may have exited for lack of a client
+        if clients and await steps.has_exited(member.name):  # it may have exited for lack of a client
             await steps.start(member)
     waits = [*((member, spent) for member in members), *((client, NO_TIME) for client in clients)]
     await asyncio.gather(*(steps.until_ready(spec, elapsed) for spec, elapsed in waits))

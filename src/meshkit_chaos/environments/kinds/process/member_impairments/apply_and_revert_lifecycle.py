@@ -60,7 +60,7 @@ class MemberConditions:
         self._marker, self._description, self._running = marker, description, running
         self._access = access
         self._actions = MemberActions(data, description, running, access)
-        self._stored_data = StoredDataFaults(data / ".stored-data")
+        self.stored_data = StoredDataFaults(data / ".stored-data")
         self._changing: set[tuple[str, ConditionName]] = set()
 
     def prepare_spec(self, spec: MemberSpec) -> MemberSpec:
@@ -79,11 +79,11 @@ class MemberConditions:
         if isinstance(call, Impose) and name not in available_conditions(self._description):
             message = f"environment {self._description.name} does not support {name}"
             raise EnvironmentProblem(message, hint=f"add {required_setting(name)} to the environment file")
-        await self._stored_data.wait_until_idle(spec.name)
+        await self.stored_data.wait_until_idle(spec.name)
         if name in DESTRUCTIVE_CONDITIONS:
             if isinstance(call, Impose):
                 await self._prepare_data_loss(spec)
-            await self._stored_data.change(call, with_certificates(spec, self._description, self._folder.parent))
+            await self.stored_data.change(call, with_certificates(spec, self._description, self._folder.parent))
             return
         if name in ACTION_HANDLERS:
             async with self.lift_throttles_if_slow(spec, after_s=_signal_grace_s(call, self._description)):
@@ -91,18 +91,19 @@ class MemberConditions:
             return
         self._changing.add((spec.name, name))
         try:
-            main = self._running().get(spec.name, ())[:1]
+            main = await self._main_identity(spec)
             await self._change_layer(call, spec, name)
-            if [process.identity for process in main] != [
-                process.identity for process in self._running().get(spec.name, ())[:1]
-            ]:
+            if main != await self._main_identity(spec):
                 await self.reapply_after_start(spec, ready=True)  # the handler restarted the member
         finally:
             self._changing.discard((spec.name, name))
 
+    async def _main_identity(self, spec: MemberSpec) -> str:
+        return next((process.identity for process in (await asyncio.to_thread(self._running)).get(spec.name, ())), "")
+
     async def _prepare_data_loss(self, spec: MemberSpec) -> None:
         """Require that the member is down, and release its disk's throttle. The next start throttles the new device."""
-        if spec.name in self._running():
+        if spec.name in await asyncio.to_thread(self._running):
             raise EnvironmentProblem(f"the data of {spec.name} cannot be changed, because it is still running")
         if "limit-io" in self._used_conditions(spec.name):
             await CONDITION_HANDLERS["limit-io"].apply(self._held(spec, "limit-io"), ())
@@ -170,8 +171,8 @@ class MemberConditions:
         them would delay other scheduled work.
         """
         readings = await self._actions.seen(spec, frozen=bool(running) and running[0].stopped)
-        await self._stored_data.wait_until_idle(spec.name)
-        readings |= self._stored_data.seen(spec.name)
+        await self.stored_data.wait_until_idle(spec.name)
+        readings |= self.stored_data.seen(spec.name)
         for name in self._used_conditions(spec.name):
             member = self._held(spec, name, running)
             layers = [call.layer for call in _load_layers(member.notes)]
