@@ -260,6 +260,42 @@ _BESIDE: Final = {
 }
 
 
+_CLOSES: Final = (
+    "The machine stays up and closes the member's connections, so use `pause` or `partition` to test a silent loss."
+)
+_DROPS: Final = "Packets vanish without an ICMP error or a reset, so the sender learns nothing until it times out."
+_FAKE_CLOCK: Final = "Only the C library's time changes, so file times and the kernel's own timers keep the true time."
+_NEW_FILE: Final = "Connections that are already open keep working, unless you set `reconnect`."
+_DIFFERENCES: Final = {
+    "kill": _CLOSES,
+    "restart": "In containers and pods, several targets die some milliseconds apart.",
+    "power-loss": _CLOSES,
+    "stop": "The member is not killed when its time is up, and is not first taken out of a load balancer.",
+    "pause": "The kernel still accepts connections, the member's monotonic clock runs on, and it can observe SIGCONT.",
+    "rolling-restart": "No new member starts before an old one stops, so use `rollout` to test a Deployment's own strategy.",
+    "membership-surge": "The cluster shrinks before it grows, and the leaving member is killed instead of being stopped.",
+    "upgrade": "Unless a Deployment's controller does it, the next member also waits for the environment's `ready` check.",
+    "partition": _DROPS,
+    "udp-blocked": _DROPS,
+    "port-blocked": _DROPS,
+    "dns-failure": "Queries time out instead of getting an error, and cached names and `/etc/hosts` keep working.",
+    "cpu-pressure": "The member runs at full speed for a part of each scheduling period, instead of evenly slower.",
+    "memory-pressure": "A runtime that read its memory limit at start-up does not know of the new one.",
+    "io-pressure": "Requests are delayed but never fail, and cached reads and buffered writes stay fast.",
+    "disk-full": "Only `${member.dir}` is full, so the member's output and its temporary files can still be written.",
+    "descriptors": "The limit is lowered instead of being used up, so the member's count of open files does not grow.",
+    "corrupt-file": "The member is down while the file changes, so only its start-up sees the damage first.",
+    "clock-jump": _FAKE_CLOCK,
+    "clock-skew": _FAKE_CLOCK,
+    "certificate-expired": "The file is replaced instead of growing old, so the member must reload it.",
+    "wrong-name": _NEW_FILE,
+    "authority-replaced": _NEW_FILE,
+    "drain-node": "Other workloads stay on the node, so the members do not compete with them for a new place.",
+    "zone-outage": "Members stop gracefully and the nodes stay up, so use `kill` with a `zone` target for a sudden loss.",
+}
+"""How what a member experiences differs from the event that a fault is named after."""
+
+
 def _fault(fault: Fault) -> str:
     inject = ", then ".join(f"`{name}`" for name in fault.pulls)
     revert = ", then ".join(f"`{name}`" for name in fault.undone_by)
@@ -270,6 +306,7 @@ def _fault(fault: Fault) -> str:
         f"| can be held | {'no: it ends immediately' if fault.momentary else 'yes'} |",
         f"| with other faults | {_BESIDE[fault.silences]} |",
     ]
+    rows += [f"| unlike the real event | {_DIFFERENCES[fault.kind]} |"] if fault.kind in _DIFFERENCES else []
     parameters = [_parameter(parameter) for parameter in fault.parameters]
     told = _table("| parameter | type | default | limits | meaning |", parameters) if parameters else "No parameters.\n"
     about = _table("| | |", rows)

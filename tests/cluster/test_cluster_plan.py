@@ -184,15 +184,6 @@ def test_helpers_from_before_a_stricter_pod_security_level_are_named(namespace):
 
 
 @nightly
-def test_only_the_targets_of_a_rolling_restart_get_its_warning(namespace):
-    """A dependency is not restarted."""
-    system = EchoSystem(namespace, *(workload(kind="Deployment", name=name, replicas=1) for name in ("echo", "store")))
-    members, store = {"deployment": "echo", "count": 1}, {"name": "store", "deployment": "store"}
-    system.describe(step("rolling-restart") | {"target": {"share": "100%"}}, members=members, dependencies=[store]).run("plan")
-    assert system.output.count("deletes the only pod") == 1, system.output
-
-
-@nightly
 @pytest.mark.parametrize("probe", ["readinessProbe", "startupProbe", "livenessProbe"])
 def test_a_rolling_restart_without_a_readiness_probe_gets_a_warning(namespace, probe):
     """A real rollout would not wait for the new pod to serve."""

@@ -9,6 +9,7 @@ from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Aim, Effect, LeverCall, States
+from meshkit_chaos.faults.member_action_types import UNLISTED_LEVERS
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets, require_complete_revert
 from meshkit_chaos.json_codec import decode, encode
 
@@ -33,7 +34,7 @@ async def it_does_what_it_declares(case: Case) -> None:
             require_complete_revert(case.fault, calls, undo)
         except EnvironmentProblem as error:
             raise Broken(error.message) from None
-        if missing := sorted(case.fault.levers - environment.capabilities().all_levers - {"select-version"}):
+        if missing := sorted(case.fault.levers - environment.capabilities().all_levers - UNLISTED_LEVERS):
             raise Broken(f"the environment must support the actions of {case.fault.kind}, but it lacks {', '.join(missing)}")
         if (calls, undo) != _inject_and_revert_calls(case, aim):
             raise Broken("the same targets and parameters must give the same calls")

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Protocol, runtime_checkable
 from meshkit_chaos.environments.actions.process_table import ListedProcess
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState, Shape, Start
+from meshkit_chaos.faults.member_action_types import Version
 from meshkit_chaos.plan import Capabilities, Placement, Plan
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.scenario.model import FaultStep
@@ -418,6 +419,15 @@ class MemberVersions(Protocol):
 
     async def finish(self) -> None:
         """End an upgrade, so that each member keeps its current version. Raises EnvironmentProblem."""
+        ...
+
+
+@runtime_checkable
+class RollsOut(Protocol):
+    """An environment in which a controller may have upgraded a member, together with the others of its workload."""
+
+    async def roll_to(self, member: str, version: Version) -> bool:
+        """Move such a workload to a version, or return false if no controller upgraded it. Raises EnvironmentProblem."""
         ...
 
 

@@ -240,6 +240,7 @@ def attach_environment(
     By default, the id is the environment's name, with a suffix if another system has that name.
     """
     system = identify_system(description, variables)
+    description = load_driver(description).with_current_members(description, variables)
 
     def register() -> EnvironmentState:
         with lock_registry() if system else contextlib.nullcontext():

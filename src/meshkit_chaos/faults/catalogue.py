@@ -25,14 +25,14 @@ from meshkit_chaos.faults.plugin_guards import guard_plugin_fault
 from meshkit_chaos.faults.process_faults import PROCESS_FAULTS
 from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS
 from meshkit_chaos.faults.storage_faults import STORAGE_FAULTS
-from meshkit_chaos.faults.upgrade import UPGRADE
+from meshkit_chaos.faults.upgrade import ROLLOUT, UPGRADE
 
 BUILT_IN_FAULTS: Final[Mapping[str, Fault]] = MappingProxyType(
     {
         fault.kind: fault
         for several in (
             PROCESS_FAULTS,
-            (UPGRADE,),
+            (ROLLOUT, UPGRADE),
             NETWORK_FAULTS,
             PRESSURE_FAULTS,
             STORAGE_FAULTS,

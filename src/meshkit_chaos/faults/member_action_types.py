@@ -15,7 +15,8 @@ from meshkit_chaos.faults.member_impairment_types import CONDITION_NAMES, Condit
 from meshkit_chaos.slo.quantities import Duration
 
 LeverName = (
-    Literal["kill", "stop", "start", "pause", "resume", "shape", "unshape", "leave", "join", "lift", "select-version"]
+    Literal["kill", "stop", "start", "pause", "resume", "shape", "unshape", "leave", "join", "lift"]
+    | Literal["select-version", "roll-out", "end-rollout"]
     | ConditionName
 )
 Version = Literal["old", "new"]
@@ -106,6 +107,21 @@ class SelectVersion(Struct, frozen=True, tag_field="lever", tag="select-version"
     version: Version
 
 
+class RollOut(Struct, frozen=True, tag_field="lever", tag="roll-out"):
+    """Have the platform replace the member with the others of its workload, by that workload's own strategy, and wait for it.
+
+    The new members run the version that the same injection selects, or else their current one.
+    """
+
+    member: str
+
+
+class EndRollout(Struct, frozen=True, tag_field="lever", tag="end-rollout"):
+    """Restore the member's workload if a rollout that keeps its version is not complete. Otherwise this does nothing."""
+
+    member: str
+
+
 class Impose(Struct, frozen=True, kw_only=True, tag_field="lever", tag="impose"):
     """Apply a condition, such as a CPU limit or a full disk, to the member until it is removed. The condition stays in effect
     if the member restarts.
@@ -134,7 +150,9 @@ class Lift(Struct, frozen=True, kw_only=True, tag_field="lever", tag="lift"):
     named: str = ""
 
 
-LeverCall = Kill | Stop | Start | Pause | Resume | Shape | Unshape | Leave | Join | Impose | Lift | SelectVersion
+LeverCall = (
+    Kill | Stop | Start | Pause | Resume | Shape | Unshape | Leave | Join | Impose | Lift | SelectVersion | RollOut | EndRollout
+)
 
 
 _NAMES: Final[dict[type[LeverCall], LeverName]] = {
@@ -149,6 +167,13 @@ _NAMES: Final[dict[type[LeverCall], LeverName]] = {
     Join: "join",
     Lift: "lift",
 }
+_UNLISTED_NAMES: Final[dict[type[LeverCall], LeverName]] = {
+    SelectVersion: "select-version",
+    RollOut: "roll-out",
+    EndRollout: "end-rollout",
+}
+UNLISTED_LEVERS: Final = frozenset(_UNLISTED_NAMES.values())
+"""The actions that an environment does not list, because they depend on its ``upgrade`` key or on its workloads."""
 
 
 def lever_name(call: LeverCall) -> LeverName:
@@ -156,13 +181,11 @@ def lever_name(call: LeverCall) -> LeverName:
 
     A call that applies a resource limit or other condition has that condition's name, such as ``limit-cpu``.
     """
-    if isinstance(call, SelectVersion):
-        return "select-version"
-    return condition_name(call.condition) if isinstance(call, Impose) else _NAMES[type(call)]
+    return condition_name(call.condition) if isinstance(call, Impose) else (_NAMES | _UNLISTED_NAMES)[type(call)]
 
 
 LEVER_NAMES: Final[tuple[LeverName, ...]] = (*_NAMES.values(), *CONDITION_NAMES, "drain-node")
-"""The names of all actions that an environment can list. ``select-version`` depends on its ``upgrade`` key instead."""
+"""The names of all actions that an environment can list."""
 FIRST_LEVERS: Final = tuple(name for name in _NAMES.values() if name != "lift")
 """The names of the actions that neither apply nor remove a condition."""
 

@@ -22,6 +22,7 @@ from meshkit_chaos.scenario.environment_file_model import (
     EnvironmentDescription,
     MetricsSettings,
 )
+from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 from meshkit_chaos.slo.probe import ActiveCheck, Probe
 from meshkit_chaos.slo.workload import Workload
@@ -85,6 +86,7 @@ def find_environment_relaxations(required: EnvironmentDescription, actual: Envir
 
     Role checks, metric sources and the way faults are injected affect a verdict as much as the scenario does.
     """
+    required = kind_of(required).with_size_of(required, actual)
     required, actual = _without_credentials(required, actual)
     return tuple(Relaxation(sentence=change) for change in _compare_fields(required, actual, "environment"))
 

@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.faults.member_action_types import RollOut
 from meshkit_chaos.judge.excuse_causes import find_causes
 from meshkit_chaos.judge.excuses import excuse_expired_wait
 from meshkit_chaos.judge.machine_load import find_shortages
@@ -37,6 +38,8 @@ def judge_failed_starts(record: Record) -> Iterator[Finding]:
         if event.reason.startswith(ev.EXITED_AFTER_START):
             what = f"did not stay up {how if window.version else 'when it was started'}"
         sentence = f"{event.member} {what} {step}: {event.reason}"
+        if _is_rollout(record, event) and not in_revert:
+            sentence = f"{window.fault} ({event.node}) failed: {event.reason}"
         if event.unready_since:
             sentence = f"{event.member} was no longer ready after the upgrade ({event.node}): {event.reason}"
         slow = "" if event.exited else "; if it only needs more time, raise `ready.within` and `rollback.within`"
@@ -55,6 +58,10 @@ def judge_failed_starts(record: Record) -> Iterator[Finding]:
             yield excuse_expired_wait(finding, () if event.exited else find_causes(record), since=since, until=entry.t)
 
 
+def _is_rollout(record: Record, event: ev.StartFailed) -> bool:
+    return any(one.node == event.node and RollOut(event.member) in one.calls for _, one in record.of(ev.FaultIntended))
+
+
 def _find_doubt(record: Record, event: ev.StartFailed, *, since: int, until: int) -> str:
     """Describe what besides lost time can explain a failed start between two monotonic times, or return an empty string."""
     if event.during:
@@ -64,6 +71,8 @@ def _find_doubt(record: Record, event: ev.StartFailed, *, since: int, until: int
     if event.exited:
         was_short = any(one.resource == "memory" and one.start <= until and one.end >= since for one in find_shortages(record))
         return "the machine was short of memory" if was_short else ""
+    if _is_rollout(record, event):
+        return ""  # the members that the rollback finds ready are the old ones
     retried = any(one.node == event.node and one.calls for _, one in record.of(ev.RevertIntended))
     if retried and not event.unready_since and any(done.node == event.node for _, done in record.of(ev.RevertDone)):
         return "it became ready later, during the rollback"

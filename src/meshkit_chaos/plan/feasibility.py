@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 
 from meshkit_chaos.faults import CATALOGUE, Aim, Fault, Shape, parse_size, size_text
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
+from meshkit_chaos.faults.member_action_types import UNLISTED_LEVERS
 from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.plan.graph_node_types import Capabilities, InjectNode, Node, RevertNode
 from meshkit_chaos.plan.overlapping_faults import (
@@ -68,7 +69,9 @@ def find_plan_rejections(
     ]
     if (number := count_expanded_steps(scenario.steps)) > MAX_STEPS:
         return (*found, PlanRejection(reason=f"with all repetitions the run has {number} steps; expected at most {MAX_STEPS}"))
-    nodes = compile_steps(scenario.steps, members=capabilities.members, seed=seed)
+    nodes = compile_steps(
+        scenario.steps, members=capabilities.members, seed=seed, workloads=kind_of(environment).rollout_groups(environment)
+    )
     return (*found, *_check_graph(nodes, capabilities, limit), *find_upgrade_rejections(nodes, environment))
 
 
@@ -118,7 +121,7 @@ def _check_fault_steps(
             yield PlanRejection(step=step.id, key="fault", reason=reason, hint=hint)
         elif fault.levers.intersection(DESTRUCTIVE_CONDITIONS) - capabilities.all_levers:
             yield _reject_storage_fault(step, environment, capabilities)
-        elif missing := sorted(fault.levers - capabilities.all_levers - {"select-version"}):
+        elif missing := sorted(fault.levers - capabilities.all_levers - UNLISTED_LEVERS):
             reason = (
                 f"fault {step.fault} needs the actions {', '.join(missing)}, which this {environment.kind} environment does "
                 "not support"

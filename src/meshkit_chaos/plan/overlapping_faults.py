@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from meshkit_chaos.faults import CATALOGUE, Fault
+from meshkit_chaos.faults.upgrade import is_done_by_controller
 from meshkit_chaos.plan.graph_node_types import InjectNode, Node, RevertNode
 from meshkit_chaos.plan.target_selection import requested_target_count
 from meshkit_chaos.scenario.model import FaultStep
@@ -55,7 +56,8 @@ def min_members_down(injections: Iterable[InjectNode], members: tuple[str, ...])
 def certainly_down(node: InjectNode, members: tuple[str, ...]) -> frozenset[str]:
     """Return the targets that an injection takes out of service, whatever the seed and roles are."""
     fault = CATALOGUE.get(node.step.fault)
-    return certain_targets(node, members) if fault is not None and fault.silences else frozenset()
+    takes_down = fault is not None and fault.silences and not is_done_by_controller(node.step.parameters)
+    return certain_targets(node, members) if takes_down else frozenset()
 
 
 def certain_targets(node: InjectNode, members: tuple[str, ...]) -> frozenset[str]:

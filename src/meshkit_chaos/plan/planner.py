@@ -9,6 +9,7 @@ from msgspec import structs
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.faults.plugin_guards import PLUGIN_BUG
+from meshkit_chaos.faults.upgrade import is_done_by_controller
 from meshkit_chaos.plan.data_destruction import destructive_actions
 from meshkit_chaos.plan.feasibility import find_plan_rejections, sample_lag
 from meshkit_chaos.plan.graph_node_types import (
@@ -70,7 +71,9 @@ def make_plan(
             if any(PLUGIN_BUG in str(one) for one in reasons)
             else "choose another environment with --env, or change the scenario",
         )
-    steps = compile_steps(scenario.steps, members=capabilities.members, seed=seed)
+    steps = compile_steps(
+        scenario.steps, members=capabilities.members, seed=seed, workloads=kind_of(environment).rollout_groups(environment)
+    )
     nodes = with_deadlines(steps, scenario, environment)
     has_faults = any(isinstance(node, InjectNode) for node in nodes)
     # Older versions cannot read a plan that names these actions, so only the plans that use them do.
@@ -157,6 +160,8 @@ def _worst_case_times(nodes: tuple[Node, ...], environment: EnvironmentDescripti
                 duration_ns = node.lasting.ns
             case UntilNode():
                 duration_ns = (node.timeout + sample_lag(environment) + _slow_server_allowance(environment)).ns
+            case InjectNode() if is_done_by_controller(node.step.parameters):
+                duration_ns = action_ns * len(node.step.target.names)
             case InjectNode() | RevertNode() | AdjustNode() | OmittedFaultNode():
                 duration_ns = action_ns
             case _:

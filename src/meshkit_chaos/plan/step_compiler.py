@@ -9,12 +9,13 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import assert_never
 
 from msgspec import structs
 
 from meshkit_chaos.faults import CATALOGUE, Fault
-from meshkit_chaos.faults.upgrade import UPGRADE, target_version
+from meshkit_chaos.faults.upgrade import BY_CONTROLLER, ROLLOUT, UPGRADE, target_version
 from meshkit_chaos.plan.graph_node_types import AdjustNode, HoldNode, InjectNode, Node, RevertNode, UntilNode
 from meshkit_chaos.plan.target_selection import candidates_of, choose_targets, requested_target_count
 from meshkit_chaos.scenario.injection_to_slo_mapping import step_of
@@ -32,6 +33,7 @@ from meshkit_chaos.slo import Duration
 
 _ZERO = Duration(0)
 Predecessors = tuple[str, ...]
+Workloads = tuple[tuple[str, ...], ...]
 
 
 def fault_steps(steps: Iterable[Step]) -> Iterable[FaultStep]:
@@ -51,11 +53,21 @@ def fault_steps(steps: Iterable[Step]) -> Iterable[FaultStep]:
                 assert_never(step)
 
 
-def compile_steps(steps: tuple[Step, ...], *, members: tuple[str, ...] = (), seed: int = 0) -> tuple[Node, ...]:
-    """Compile nested steps into a graph of plan nodes. A fault with a hold becomes inject, hold and revert nodes."""
+def compile_steps(
+    steps: tuple[Step, ...], *, members: tuple[str, ...] = (), seed: int = 0, workloads: Workloads = ()
+) -> tuple[Node, ...]:
+    """Compile nested steps into a graph of plan nodes. A fault with a hold becomes inject, hold and revert nodes.
+
+    ``workloads`` are the groups of members that a controller can roll out. It does a group's upgrades only if it can do all of
+    them, because it would replace the pods of a partial upgrade again.
+    """
     named = {name for step in fault_steps(steps) if step.fault == UPGRADE.kind for name in step.target.names}
-    compiler = _StepCompiler(members=members, seed=seed, upgraded_by_name=named)
+    build = partial(_StepCompiler, members=members, seed=seed, upgraded_by_name=named, workloads=workloads)
+    compiler = build()
     compiler.add_steps(steps, (), "")
+    if compiler.upgraded_in_turn and workloads:
+        compiler = build(upgraded_in_turn=compiler.upgraded_in_turn)
+        compiler.add_steps(steps, (), "")
     return tuple(compiler.nodes)
 
 
@@ -81,6 +93,8 @@ class _StepCompiler:
     members: tuple[str, ...]
     seed: int
     upgraded_by_name: set[str]
+    workloads: Workloads
+    upgraded_in_turn: set[str] = field(default_factory=set)
     upgraded: set[str] = field(default_factory=set)
     nodes: list[Node] = field(default_factory=list)
 
@@ -133,15 +147,32 @@ class _StepCompiler:
         fault = CATALOGUE.get(step.fault)
         if fault is None or not fault.in_turn:
             return self._add_injection(step, fault, step.id + suffix, after)
-        pause = Duration.parse(str(fault.completed(step.parameters)["pause"]))
-        for number, member in enumerate(self._rolling_order(step), start=1):
+        pause = Duration.parse(str(fault.completed(step.parameters).get("pause", _ZERO)))
+        for number, turn in enumerate(self._split_into_turns(step), start=1):
             if number > 1 and pause > _ZERO:
                 after = self._add_hold(f"{step.id}{suffix}.{number}.pause", after, pause)
             if number > 1 and step.between is not None:
                 after = self._add_until(step.between, f"{step.id}{suffix}.{number}.between", after)
-            member_step = structs.replace(step, target=Target(names=(member,)))
-            after = self._add_injection(member_step, fault, f"{step.id}{suffix}.{number}", after)
+            after = self._add_injection(turn, fault, f"{step.id}{suffix}.{number}", after)
         return after
+
+    def _split_into_turns(self, step: FaultStep) -> list[FaultStep]:
+        """Return one step for each target, or for each workload whose controller replaces its members."""
+        order = self._rolling_order(step)
+        whole = [group for group in self.workloads if set(order).issuperset(group) and step.between is None]
+        if step.fault == UPGRADE.kind and "drain" not in step.parameters:
+            whole = [group for group in whole if self.upgraded_in_turn.isdisjoint(group)]
+        elif step.fault != ROLLOUT.kind:
+            whole = []
+        turns = dict.fromkeys(next((group for group in whole if member in group), (member,)) for member in order)
+        if step.fault == UPGRADE.kind:
+            self.upgraded_in_turn.update(names[0] for names in turns if names not in whole)
+        return [
+            structs.replace(
+                step, target=Target(names=names), parameters={**step.parameters, **(BY_CONTROLLER if names in whole else {})}
+            )
+            for names in turns
+        ]
 
     def _rolling_order(self, step: FaultStep) -> tuple[str, ...]:
         """Return the members that a fault targets one at a time, chosen and ordered by the seed."""

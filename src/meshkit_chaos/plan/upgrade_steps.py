@@ -1,4 +1,4 @@
-"""Checks of whether a scenario's ``upgrade`` steps are possible and allowed."""
+"""Checks of whether a scenario's ``upgrade`` and ``rollout`` steps are possible and allowed."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.faults.upgrade import UPGRADE, target_version
+from meshkit_chaos.faults.upgrade import ROLLOUT, UPGRADE, is_done_by_controller, target_version
 from meshkit_chaos.plan.graph_node_types import InjectNode, Node
 from meshkit_chaos.plan.step_compiler import fault_steps
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -34,14 +34,19 @@ def readiness_limit(scenario: Scenario, environment: EnvironmentDescription) -> 
 
 
 def upgrade_nodes(nodes: Iterable[Node]) -> list[InjectNode]:
-    """Return the nodes that each move one member to another version."""
+    """Return the nodes that each move one member, or one workload, to another version."""
     return [node for node in nodes if isinstance(node, InjectNode) and node.step.fault == UPGRADE.kind]
 
 
 def find_upgrade_rejections(nodes: tuple[Node, ...], environment: EnvironmentDescription) -> Iterator[PlanRejection]:
     """Yield the first reason, if any, why the planned upgrades are impossible."""
     kind, upgrades = kind_of(environment), upgrade_nodes(nodes)
-    if upgrades and not (environment.upgrade or kind.virtual):
+    rollouts = (node.step for node in nodes if isinstance(node, InjectNode) and node.step.fault == ROLLOUT.kind)
+    if not kind.virtual and (step := next((one for one in rollouts if not is_done_by_controller(one.parameters)), None)):
+        reason = "rollout needs all members of a Kubernetes Deployment as its targets, and no `between`"
+        hint = "to replace members one at a time, use the fault rolling-restart"
+        yield PlanRejection(step=step.id, key="target", reason=reason, hint=hint)
+    elif upgrades and not (environment.upgrade or kind.virtual):
         if not (keys := kind.version_keys(environment)):
             hint = "use an environment of kind `process`, `compose` or `kubernetes`"
         elif kind.deploys_system(environment):
@@ -69,15 +74,15 @@ def _check_versions(upgrades: Iterable[InjectNode]) -> PlanRejection | None:
     """Reject a step that has too few members left to move."""
     versions: dict[str, str] = {}
     for node in upgrades:
-        member, version = node.step.target.names[0], target_version(node.step.parameters)
-        if versions.get(member, "old") == version:
+        members, version = node.step.target.names, target_version(node.step.parameters)
+        if member := next((member for member in members if versions.get(member, "old") == version), ""):
             return PlanRejection(
                 step=node.step.id,
                 key="target",
                 reason=f"too few members are left to move: {member} already runs the {version} version at this step",
                 hint="members begin with the old version, and `share: 100%` selects all that run the other version",
             )
-        versions[member] = version
+        versions |= dict.fromkeys(members, version)
     return None
 
 
@@ -85,10 +90,16 @@ def require_upgrade_permission(
     scenarios: Iterable[Scenario], running: EnvironmentDescription, *, allowed: bool, environment_id: str = ""
 ) -> None:
     """Raise CannotRun if a scenario upgrades a system that is already running, and that is impossible or not allowed."""
+    scenarios, environment_id = tuple(scenarios), environment_id or running.name
+    rollouts = ", ".join(one.id for one in scenarios if any(step.fault == ROLLOUT.kind for step in fault_steps(one.steps)))
+    if rollouts and not allowed and kind_of(running).rollout_groups(running):
+        raise CannotRun(
+            f"{rollouts} would change a Deployment of {environment_id}, which this run did not deploy",
+            hint="add --allow-upgrade; the new pods get the current image of their tag, and the current ConfigMaps and Secrets",
+        )
     names = ", ".join(scenario.id for scenario in scenarios if has_upgrade(scenario))
     if not names or not running.upgrade:
         return
-    environment_id = environment_id or running.name
     if running.upgrade.old != UNCHANGED:
         raise CannotRun(
             f"{names} must begin with the version in `upgrade.from`, but {environment_id} is already running another one",

@@ -31,7 +31,7 @@ from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_ca
 from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.faults.node_drains import has_moved
 from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
-from meshkit_chaos.faults.upgrade import UPGRADE
+from meshkit_chaos.faults.upgrade import UPGRADE, is_done_by_controller
 from meshkit_chaos.plan import (
     AdjustNode,
     InjectNode,
@@ -155,7 +155,8 @@ class FaultExecutor:
             before = await self._observe()
             members, roles = await self._resolve_target(node, command, down=self._find_already_down(before, command))
             injection = self._record_intent(node, members, before, roles)
-            limit = self._lever_timeout(len(injection.intent.calls))
+            turns = len(members) if is_done_by_controller(node.step.parameters) else 1
+            limit = self._lever_timeout(len(injection.intent.calls) // turns) * turns
             calls = injection.intent.calls
             with self._active.changing(members):
                 await self._sync()
@@ -352,6 +353,8 @@ class FaultExecutor:
         members = self._add_colocated(node.step, members, placements, held=command.held)
         if target.dependency is None:
             newly_affected = len(set(members) - command.under - down)
+            if is_done_by_controller(node.step.parameters):  # its strategy was compared with the blast radius before the run
+                newly_affected = min(newly_affected, 1)
             self._check_target_size(node, count, len(candidates), newly_affected=newly_affected, free=command.free, down=down)
         self._emit(ev.TargetResolved(node=node.id, candidates=candidates, members=members, reason=describe_target(node)))
         return members, roles
@@ -458,7 +461,7 @@ class FaultExecutor:
         )
         injection = self._injections[node.id] = _Injection(proof=proof, intent=intent, before=before)
         self._unconfirmed.add(node.id)
-        if fault is not UPGRADE:  # a member that exits while the next one is upgraded fails the same rollout
+        if fault.kind != UPGRADE.kind:  # a member that exits while the next one is upgraded fails the same rollout
             self.failed_starts.stop_watching()
         self.moved_members.difference_update(members if fault.excuses else ())
         self._active.only_reverts_remain = all(
@@ -577,7 +580,7 @@ class FaultExecutor:
         members = injection.intent.members
         self._active.proofs.pop(node, None)
         calls = self._active.take_revert_calls(injection.proof.fault, members, injection.intent.undo)
-        if self.restores_versions and injection.proof.fault is UPGRADE and node in self._unconfirmed:
+        if self.restores_versions and injection.intent.fault == UPGRADE.kind and node in self._unconfirmed:
             calls = ()  # retrying a broken version would only delay the return to the first one
             self._unconfirmed.discard(node)
         exited = [name for name in injection.intent.may_exit if name in states and not states[name].up]

@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from meshkit_chaos.environments.protocol import ChangesVersions, Environment, ReadsOutput
+from meshkit_chaos.environments.protocol import ChangesVersions, Environment, ReadsOutput, RollsOut
 from meshkit_chaos.errors import BlockedStart, EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import Kill, SelectVersion, Start, Stop, Version
 from meshkit_chaos.logs import logger
@@ -120,6 +120,8 @@ async def _find_unready(environment: Environment, description: EnvironmentDescri
 
 async def _move(environment: Environment, description: EnvironmentDescription, member: str, version: Version) -> str:
     """Restart a member with a version, and return the identity of its process. Raises EnvironmentProblem."""
+    if isinstance(environment, RollsOut) and await environment.roll_to(member, version):
+        return (await environment.observe())[member].identity
     await environment.pull(SelectVersion(member, version))
     try:
         await environment.pull(Stop(member))

@@ -29,7 +29,7 @@ class VersionTracker:
 
     def __init__(self, plan: Plan, environment: Environment, emit: Callable[[ev.AnyEvent], None]) -> None:
         self._environment, self._emit = environment, emit
-        self._targets = {node.step.target.names[0] for node in upgrade_nodes(plan.nodes)}
+        self._targets = {name for node in upgrade_nodes(plan.nodes) for name in node.step.target.names}
         self._members = {one.name for one in plan.environment.members}
         self._source = environment if self._targets and isinstance(environment, ChangesVersions) else None
         self._old: dict[str, ev.MemberUp] = {}

@@ -135,6 +135,13 @@ class Driver:
         """
         raise CannotRun(f"an environment of kind {request.description.kind} cannot be attached to")
 
+    def with_current_members(self, description: EnvironmentDescription, variables: Mapping[str, str]) -> EnvironmentDescription:
+        """Return an existing system's description with the members that it has now, if the file leaves them open.
+
+        Raises CannotRun.
+        """
+        return description
+
     def identify_system(self, description: EnvironmentDescription) -> str:
         """Return a stable, readable name of the existing system that a file refers to, such as its namespace and cluster.
 

@@ -79,6 +79,14 @@ class EnvironmentKind:
         """Return the conditions, such as CPU or memory limits, that this environment can apply to its members."""
         return ()
 
+    def with_size_of(self, description: EnvironmentDescription, other: EnvironmentDescription) -> EnvironmentDescription:
+        """Return an environment with as many members as ``other``, if its file leaves their number to the running system."""
+        return description
+
+    def rollout_groups(self, description: EnvironmentDescription) -> tuple[tuple[str, ...], ...]:
+        """Return the groups of members that the platform can replace by a strategy of its own."""
+        return ()
+
     def version_keys(self, description: EnvironmentDescription) -> tuple[str, ...]:
         """Return the keys in which the two versions of an upgrade may differ, or nothing if members cannot be upgraded."""
         return ()

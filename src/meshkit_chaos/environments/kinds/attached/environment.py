@@ -51,7 +51,7 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.faults.member_action_types import SelectVersion
+from meshkit_chaos.faults.member_action_types import EndRollout, RollOut, SelectVersion
 from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.plan import Capabilities, capabilities_of
 from meshkit_chaos.run_journal.events import MemberUp
@@ -265,7 +265,7 @@ class AttachedEnvironment:
                 )
             case Impose(condition=NamedLever()) | Lift(condition="named-lever") if self._description.named_levers:
                 await self._actions.change(call, spec)
-            case Impose() | Lift() | Shape() | Unshape() | SelectVersion():
+            case Impose() | Lift() | Shape() | Unshape() | SelectVersion() | RollOut() | EndRollout():
                 raise EnvironmentProblem(
                     f"{lever_name(call)} is not possible on {spec.name}, because it is attached and was not started by this "
                     "tool"

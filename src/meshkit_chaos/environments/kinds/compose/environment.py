@@ -104,7 +104,7 @@ from meshkit_chaos.faults import (
     lever_name,
 )
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
-from meshkit_chaos.faults.member_action_types import SelectVersion, Version
+from meshkit_chaos.faults.member_action_types import EndRollout, RollOut, SelectVersion, Version
 from meshkit_chaos.network.member_http_clients import member_client
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
 from meshkit_chaos.plan.upgrade_steps import has_upgrade
@@ -291,6 +291,8 @@ class ComposeEnvironment:
             case Start():
                 await self._start(spec)
                 await self._wait_until_ready(spec.name)
+            case RollOut() | EndRollout():
+                raise EnvironmentProblem("only a Kubernetes Deployment can roll out")
             case SelectVersion():
                 self.member_versions.select(spec.name, call.version)
             case Leave():

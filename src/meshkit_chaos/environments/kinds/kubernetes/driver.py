@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Hashable, Iterator, Sequence
+from collections.abc import AsyncIterator, Hashable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final
@@ -13,7 +13,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, WORKLOADS, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import choose_context
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
 from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import find_memory_risks
@@ -31,9 +31,11 @@ from meshkit_chaos.environments.kinds.kubernetes.preflight import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.rbac_manifest_generator import build_rbac_manifests, right_to_create
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import find_cluster_needs
+from meshkit_chaos.environments.kinds.kubernetes.rollout_strategy import Strategy, fetch_strategies, find_rolled_out_groups
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace, recover_abandoned_namespaces
 from meshkit_chaos.environments.risks import Concern, weigh_concerns
 from meshkit_chaos.environments.secret_resolution import Secrets
+from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
 from meshkit_chaos.plan import Plan
@@ -42,10 +44,13 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     CONTEXT_VARIABLE,
     KubernetesSettings,
+    MemberGroup,
     invalid_namespace_reason,
     kubernetes_settings_of,
+    with_member_count,
 )
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBERS
 
 
 class KubernetesDriver(Driver):
@@ -69,6 +74,17 @@ class KubernetesDriver(Driver):
         state = build_state(request)
         save_state(request.folder, state)
         return state
+
+    def with_current_members(self, description: EnvironmentDescription, variables: Mapping[str, str]) -> EnvironmentDescription:
+        if not kubernetes_settings_of(description).counts_in_cluster:
+            return description
+        try:
+            count = asyncio.run(_fetch_replicas(resolve_settings(with_variables(description, variables))))
+        except EnvironmentProblem as error:
+            raise CannotRun(f"the number of members cannot be read: {error.message}", hint=error.hint) from None
+        if not 1 <= count <= MAX_MEMBERS:
+            raise CannotRun(f"the workload in {description.path} has {count} replicas; expected 1 to {MAX_MEMBERS}")
+        return with_member_count(description, count)
 
     def identify_system(self, description: EnvironmentDescription) -> str:
         return f"namespace {resolve_settings(description).namespace} of {self.locate_cluster(description)}"
@@ -135,6 +151,9 @@ class KubernetesDriver(Driver):
         notes = list(describe_lasting_faults(kubernetes_settings_of(plans[0].environment), plans))
         with suppress(CannotRun):  # reported as an unmet requirement
             notes.insert(0, f"runs use {choose_context(resolve_settings(plans[0].environment).context, os.environ)}")
+        with suppress(CannotRun, EnvironmentProblem):
+            strategies = asyncio.run(_read_strategies(plans))
+            notes += (f"{group.label} rolls out by {strategy}" for group, strategy in strategies.items())
         return DeploymentReview(notes=notes)
 
     def describe_ci_requirements(self, description: EnvironmentDescription) -> Iterator[str]:
@@ -191,6 +210,23 @@ async def _find_unmet_requirements(plan: Plan) -> list[str]:
         reasons = reasons or await find_plan_problems(api, mesh, await pods.fetch_pods(), plan, needs, starting=False)
         rejected, _ = weigh_concerns(() if reasons else await _find_concerns(api, mesh, [plan]), plan.environment)
         return [*reasons, *(one.with_hint for one in rejected)]
+
+
+async def _fetch_replicas(mesh: KubernetesSettings) -> int:
+    async with _open_cluster(mesh) as api:
+        return int(dig(await api.get(WORKLOADS[mesh.workload_kind].path(mesh.namespace, mesh.workload)), "spec.replicas", 1))
+
+
+async def _read_strategies(plans: Sequence[Plan]) -> dict[MemberGroup, Strategy]:
+    """Return the strategy of each Deployment that the plans roll out, from the cluster or from the manifests to deploy."""
+    mesh = resolve_settings(plans[0].environment)
+    if not (groups := list(find_rolled_out_groups(mesh, plans))):
+        return {}
+    if mesh.deploy is None:
+        async with _open_cluster(mesh) as api:
+            return await fetch_strategies(api, mesh, plans)
+    bodies = {name_of(one.body): one.body for one in await read_manifests(mesh) if one.body["kind"] == "Deployment"}
+    return {group: Strategy.of(bodies[group.workload]) for group in groups if group.workload in bodies}
 
 
 async def _find_concerns(api: KubeApi, mesh: KubernetesSettings, plans: Sequence[Plan]) -> list[Concern]:

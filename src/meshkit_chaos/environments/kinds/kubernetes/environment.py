@@ -26,6 +26,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_dispatch import PodLevers
 from meshkit_chaos.environments.kinds.kubernetes.actions.node_drain import fetch_zones
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import restore_resources
+from meshkit_chaos.environments.kinds.kubernetes.actions.rollout import Rollouts
 from meshkit_chaos.environments.kinds.kubernetes.actions.upgrade import PodVersions
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
@@ -89,7 +90,7 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.faults.member_action_types import SelectVersion
+from meshkit_chaos.faults.member_action_types import UNLISTED_LEVERS, EndRollout, RollOut, SelectVersion, Version
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import Capabilities, Placement, Plan, candidates_of, capabilities_of
 from meshkit_chaos.plan.member_placement import matches_placement
@@ -97,6 +98,7 @@ from meshkit_chaos.plan.step_compiler import fault_steps
 from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
 from meshkit_chaos.run_journal.sample_data_types import OverlappingPod
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import MemberGroup
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.workload import Workload
@@ -148,10 +150,13 @@ class KubernetesEnvironment:
             ready_within=description.ready.within if description.ready else description.stop_within,
             wait_until_ready=self._wait_until_ready,
         )
-        self.member_versions = PodVersions(self.scope, description)
+        self._rollouts = Rollouts(self.scope, self.secrets.redactor)
+        self.member_versions = PodVersions(self.scope, description, self._rollouts)
         self.old_version = settings_of(description, "old")
         self._launcher = HelperLauncher(self.scope)
-        self._levers = PodLevers(self.scope, self._launcher, {name: ports_of(spec) for name, spec in self._specs.items()})
+        self._levers = PodLevers(
+            self.scope, self._launcher, {name: ports_of(spec) for name, spec in self._specs.items()}, self._rollouts
+        )
         self._checker = PodChecker(state, self.scope, self._launcher, secrets=self.secrets, folder=folder)
         self._actions = MemberActions(folder, description, dict, self._checker)
 
@@ -342,9 +347,9 @@ class KubernetesEnvironment:
         for call in calls:
             if call.member not in self._specs:
                 raise EnvironmentProblem(f"there is no member {call.member!r} in environment {self._description.name}")
-            if lever_name(call) not in self.capabilities().all_levers | {"select-version"}:
+            if lever_name(call) not in self.capabilities().all_levers | UNLISTED_LEVERS:
                 raise EnvironmentProblem(f"environment {self._description.name} has no action {lever_name(call)}")
-        if not all(isinstance(call, Start | Resume | Unshape | Lift) for call in calls):
+        if not all(isinstance(call, Start | Resume | Unshape | Lift | EndRollout) for call in calls):
             await self._acquire_or_renew_lease()
         # The expiry counts from the request, but a fault's hold from its effect.
         max_duration = lasting + self.scope.action_timeout * 2
@@ -355,12 +360,32 @@ class KubernetesEnvironment:
             await self._levers.drains.drain([call.member for call in calls], first.condition.scope, first.layer)
             return
 
+        if any(isinstance(call, RollOut) for call in calls):
+            await self._roll_out(
+                self.scope.mesh.group_of(first.member), first.version if isinstance(first, SelectVersion) else None
+            )
+            calls = tuple(call for call in calls if isinstance(call, Start))
+
         async def run_member_actions(member: str) -> None:
             for call in calls:
                 if call.member == member:
                     await self._run_action(call, max_duration=max_duration, restarts=Start(member) in calls)
 
         await gather_all(map(run_member_actions, dict.fromkeys(call.member for call in calls)))
+
+    async def _roll_out(self, group: MemberGroup, version: Version | None) -> None:
+        """Have a Deployment's controller replace its pods, with another version if one is given."""
+        await self._rollouts.require_unpaused(group)
+        pods = await self.scope.pods.fetch_pods()
+        for member in group.members:
+            self._starts.record_stopping(member, pods.get(member))
+        await (self.member_versions.roll_out(group, version) if version else self._rollouts.restart(group))
+
+    async def roll_to(self, member: str, version: Version) -> bool:
+        if was_rolled_out := await self.member_versions.was_rolled_out(group := self.scope.mesh.group_of(member)):
+            await self._acquire_or_renew_lease()
+            await self.member_versions.roll_out(group, version)
+        return was_rolled_out
 
     async def _run_action(self, call: LeverCall, *, max_duration: Duration, restarts: bool) -> None:
         """Run one action on a member, with a drain before a stop and a wait for readiness after a start."""

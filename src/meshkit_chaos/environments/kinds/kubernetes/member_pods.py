@@ -218,6 +218,8 @@ class WorkloadPods:
         """When each pod was first seen running, by uid. A Deployment's new pod can run long before it becomes a member."""
         self.grown: set[str] = set()
         """The workloads that were seen with more pods than members."""
+        self.rolling_out: set[str] = set()
+        """The workloads whose additional pods come from the run's own rollout."""
         self._overlaps: dict[OverlappingPod, MemberPod] = {}
         self._current_overlaps: dict[str, list[OverlappingPod]] = {}
         self._former_slots: dict[str, str] = {}
@@ -258,6 +260,13 @@ class WorkloadPods:
             elif self._mesh.deploy is None:
                 raise EnvironmentProblem(self.describe_missing(group))
         return self.last
+
+    async def list_workload_pods(self, group: MemberGroup) -> list[MemberPod]:
+        """Fetch all pods of a workload, including those that are no member yet or any more."""
+        listed = await self._api.items(PODS.path(self._mesh.namespace), await self._selector_of(group))
+        self._assign_to_members(group, listed)
+        container = group.container or default_container(self._workloads[group.label])
+        return [MemberPod(pod, container) for pod in listed if _is_owner(group, pod)]
 
     async def fetch_pod(self, member: str) -> MemberPod | None:
         """Fetch a member's current pod. All pods are listed only if another one may have taken its place."""
@@ -300,7 +309,7 @@ class WorkloadPods:
             self._track_overlaps(groups, names, pods)
         for pod in (pod for pod in pods.values() if dig(pod.raw, "status.phase") == "Running"):
             self.seen_running.setdefault(pod.uid, SystemClock().monotonic_ns())
-        if sum(pod.has_network for pod in pods.values()) > len(slots):
+        if sum(pod.has_network for pod in pods.values()) > len(slots) and group.label not in self.rolling_out:
             self.grown.add(group.label)
         found = {member: pod for member, pod in self.last.items() if not any(member in one.members for one in groups)}
         for one in groups:

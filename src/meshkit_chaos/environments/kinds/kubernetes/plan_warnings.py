@@ -14,7 +14,6 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
     BUDGETS,
     PODS,
     SERVICES,
-    WORKLOADS,
     dig,
     name_of,
     parse_quantity,
@@ -35,7 +34,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import Kuberne
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Ratio
 
-_ROLLING_FAULTS: Final = ("rolling-restart", "upgrade")
+_ROLLING_FAULTS: Final = ("rolling-restart", "rollout", "upgrade")
 MAX_EPHEMERAL_CONTAINERS: Final = 20
 """Each adds about 6 kB to its pod, which every controller and kubelet then has to process."""
 
@@ -72,10 +71,6 @@ async def find_pod_warnings(
     actions = {one for plan in plans for step in fault_steps(plan.scenario.steps) for one in CATALOGUE[step.fault].pulls}
     if "drain-node" in actions or ("stop" in actions and mesh.stop_by == "eviction"):
         warnings += await _warn_about_budgets(api, mesh, pods)
-    rolling = ((plan, step) for plan in plans for step in fault_steps(plan.scenario.steps) if step.fault in _ROLLING_FAULTS)
-    warnings += await _warn_about_rollouts(
-        api, mesh, {name for plan, step in rolling for name in possible_targets(step, plan, pods)}
-    )
     if "drain-node" in actions and (spared := ", ".join(one.name for one in plans[0].environment.dependencies)):
         warnings.append(f"a drain does not evict dependencies: to test the loss of {spared} too, list them under `members`")
     if "shape" in actions and (shared := [name for name in pods if mesh.slot_of(name) != name]):
@@ -175,10 +170,10 @@ def _warn_about_step(step: FaultStep, pod: MemberPod, mesh: KubernetesSettings) 
         yield from _warn_about_limit(step, pod, resource)
     if resource and pod.mounts_temporary_volume:
         yield f"the run cannot pass if {container} restarts under the limit, because a new pod's empty volumes may repair it"
-    if step.fault in _ROLLING_FAULTS and not pod.spec.keys() & {"readinessProbe", "startupProbe"}:
+    if step.fault == "rolling-restart" and not pod.spec.keys() & {"readinessProbe", "startupProbe"}:
         yield (
             f"{container} has no readiness probe, so a real rollout may stop the next pod before the new one serves; "
-            f"{step.fault} also waits for your `ready` check, so its pass does not rule that out"
+            f"{step.fault} also waits for your `ready` check, so use the fault rollout to test a Deployment's rollout"
         )
     if mesh.helper_image and step.fault == "kill" and pod.pre_stop_sleep_s:
         yield describe_delayed_kill(pod)
@@ -226,24 +221,6 @@ def _warn_about_limit(step: FaultStep, pod: MemberPod, resource: str) -> Iterato
         )
     if resource == "memory" and pod.restarts:
         yield f"pod {pod.name} has restarted, so the kubelet may reject a lower memory limit: replace the pod first"
-
-
-async def _warn_about_rollouts(api: KubeApi, mesh: KubernetesSettings, targets: set[str]) -> list[str]:
-    warnings = []
-    for group in (group for group in mesh.groups if group.kind == "deployment" and targets.intersection(group.members)):
-        strategy = dig(await api.find(WORKLOADS[group.kind].path(mesh.namespace, group.workload)), "spec.strategy")
-        allowed = str(dig(strategy, "rollingUpdate.maxUnavailable", "100%"))  # the strategy Recreate has none
-        count = len(group.members) * int(allowed[:-1]) // 100 if allowed.endswith("%") else int(allowed)
-        if (count, len(group.members)) == (0, 1):
-            warnings.append(
-                f"rolling-restart deletes the only pod of {group.label}, but a real rollout starts the new pod first"
-            )
-        elif count > 1:
-            warnings.append(
-                f"rolling-restart replaces one pod at a time, but a real rollout of {group.label} takes {count} down at once; "
-                f"test that with `stop` and `count: {count}`"
-            )
-    return warnings
 
 
 async def _warn_about_budgets(api: KubeApi, mesh: KubernetesSettings, pods: Mapping[str, MemberPod]) -> list[str]:

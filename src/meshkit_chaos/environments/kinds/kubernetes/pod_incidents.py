@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec import UNSET
@@ -90,6 +91,10 @@ class PodIncidents:
 
     def expect_deletion(self, pod: MemberPod) -> None:
         self._explained.add(pod.uid)
+
+    def expect_moves(self, members: Iterable[str]) -> None:
+        """Record that these members get new pods, which may run on any node."""
+        self._nodes |= dict.fromkeys(members, "")
 
     def take(self) -> list[ProblemNoted]:
         """Return the incidents since the last call."""

@@ -86,7 +86,7 @@ async def _describe_missing_rights(api: KubeApi, mesh: KubernetesSettings, needs
     wanted = list(dict.fromkeys(right for need in needs for right in rights_for(need, mesh)))
     allowed = await gather_all(_has_right(api, right) for right in wanted)
     denied = [right for right, is_allowed in zip(wanted, allowed, strict=True) if not is_allowed]
-    return f"this user may not {_format_rights(denied)} (`meshkit-chaos env rbac` prints the roles)" if denied else ""
+    return f"this user may not {_format_rights(denied)} (apply the roles from `meshkit-chaos env rbac` again)" if denied else ""
 
 
 async def _try_admission(api: KubeApi, label: str, path: str, body: KubeObject) -> str:
@@ -153,7 +153,8 @@ def find_workload_spec_problems(workload: KubeObject, group: MemberGroup, needs:
     """Yield each way in which a workload differs from the environment file, or lets a fault reach beyond its pods."""
     label, count = group.label, len(group.members)
     if (replicas := dig(workload, "spec.replicas", 1)) != count:
-        hint = "check `count` under `members`" + (", and note that a dependency must have one replica" if count == 1 else "")
+        hint = "check `count` under `members`, or omit it and pass the file instead of an id"
+        hint += ", and note that a dependency must have one replica" if count == 1 else ""
         yield f"{label} has {replicas} replicas, but the blast radius was planned for {count}: {hint}"
     if dig(workload, "spec.ordinals.start"):
         yield f"{label} does not number its pods from 0, which the member names require"

@@ -60,6 +60,7 @@ class ClusterNeed(Enum):
     DRAIN = "drain-node and zone-outage"
     REPLACING = "replacing a pod"
     UPGRADE = "upgrade"
+    ROLLOUT = "rollout"
 
 
 class AccessRight(NamedTuple):
@@ -107,6 +108,7 @@ _RIGHTS: Final = {
     ClusterNeed.DRAIN: [("", "nodes", "list patch"), ("", "pods/eviction", "create"), _DELETE_PODS],
     ClusterNeed.REPLACING: [_DELETE_PODS],
     ClusterNeed.UPGRADE: [_DELETE_PODS, ("", "pods/log", "get")],
+    ClusterNeed.ROLLOUT: [("", "pods/log", "get")],
     ClusterNeed.PROXY: [("", "pods/proxy", "get")],
     ClusterNeed.PROXY_POST: [("", "pods/proxy", "create")],
     ClusterNeed.PORT_FORWARD: [("", "pods/portforward", "get create")],
@@ -129,6 +131,7 @@ _RIGHTS: Final = {
 _NEED_BY_LEVER: Final = {
     "kill": ClusterNeed.CRASH,
     "select-version": ClusterNeed.UPGRADE,
+    "roll-out": ClusterNeed.ROLLOUT,
     "shape": ClusterNeed.LINKS,
     "pause": ClusterNeed.PAUSE,
     "drain-node": ClusterNeed.DRAIN,
@@ -157,7 +160,10 @@ def rights_for(need: ClusterNeed, mesh: KubernetesSettings) -> Iterator[AccessRi
     if need is ClusterNeed.UPGRADE:
         yield from (AccessRight(namespace, "apps", WORKLOADS[one.kind].plural, "patch", one.workload) for one in mesh.groups)
         if any(one.kind == "deployment" for one in mesh.groups):
-            yield from (AccessRight(namespace, "apps", "replicasets", verb) for verb in ("get", "patch"))
+            yield from (AccessRight(namespace, "apps", "replicasets", verb) for verb in ("get", "list", "patch"))
+    if need is ClusterNeed.ROLLOUT:
+        deployments = (one.workload for one in mesh.groups if one.kind == "deployment")
+        yield from (AccessRight(namespace, "apps", "deployments", "patch", name) for name in deployments)
     if need is ClusterNeed.OBSERVING:
         yield AccessRight(mesh.helper_namespace, "", "pods", "list")
         yield from (AccessRight(namespace, "apps", WORKLOADS[one.kind].plural, "get", one.workload) for one in mesh.groups)

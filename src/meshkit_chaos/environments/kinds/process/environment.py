@@ -76,7 +76,7 @@ from meshkit_chaos.faults import (
     Stop,
     Unshape,
 )
-from meshkit_chaos.faults.member_action_types import SelectVersion
+from meshkit_chaos.faults.member_action_types import EndRollout, RollOut, SelectVersion
 from meshkit_chaos.network.namespace_control_client import IsolatedNetwork, Streams
 from meshkit_chaos.plan import Capabilities, capabilities_of
 from meshkit_chaos.run_journal.events import MemberUp
@@ -299,9 +299,7 @@ class ProcessEnvironment:
 
     async def pull(self, call: LeverCall) -> None:
         """Run an action, such as kill, pause, start or a network fault, on a member that is a local process."""
-        spec = self._specs.get(call.member)
-        if spec is None:
-            raise EnvironmentProblem(f"there is no member {call.member!r} in environment {self._description.name}")
+        spec = self._spec_of(call.member)
         match call:
             case Kill():
                 await self._signal(spec, signal.SIGKILL)
@@ -320,6 +318,8 @@ class ProcessEnvironment:
                 await self._shape_links(call)
             case Impose() | Lift():
                 await self._conditions.change(call, spec)
+            case RollOut() | EndRollout():
+                raise EnvironmentProblem("only a Kubernetes Deployment can roll out")
             case SelectVersion():
                 self.member_versions.select(spec.name, call.version)
             case Leave():
@@ -327,6 +327,11 @@ class ProcessEnvironment:
                 await self._kill_and_wipe(spec)
             case Join():
                 await self._join(spec)
+
+    def _spec_of(self, member: str) -> MemberSpec:
+        if member not in self._specs:
+            raise EnvironmentProblem(f"there is no member {member!r} in environment {self._description.name}")
+        return self._specs[member]
 
     async def kill_together(self, members: Collection[str]) -> None:
         await self._processes.kill_together(members)

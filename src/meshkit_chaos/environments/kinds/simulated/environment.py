@@ -44,6 +44,7 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
+from meshkit_chaos.faults.member_action_types import EndRollout, RollOut, Stop
 from meshkit_chaos.plan import Capabilities
 from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.run_journal.executable_info import SIMULATED
@@ -157,7 +158,8 @@ class SimulatedEnvironment:
                 return
             case _:
                 pass
-        self.mesh.change(call, self._clock.monotonic_ns())
+        if not isinstance(call, EndRollout):  # a simulated rollout replaces one member at a time
+            self.mesh.change(Stop(call.member) if isinstance(call, RollOut) else call, self._clock.monotonic_ns())
         if isinstance(call, Start | Join):
             await asyncio.sleep(self.mesh.rejoin_ns / 1e9)
 

@@ -21,6 +21,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     kubernetes_settings_of,
 )
 from meshkit_chaos.scenario.environment_kinds.kubernetes.yaml_schema import (
+    ASSUMED_COUNT,
     DEFAULT_HOST,
     DEFAULT_LEVER_TIMEOUT,
     DEFAULT_STOP_TIMEOUT,
@@ -50,7 +51,9 @@ def _build_group(entry: WorkloadText | DependencyWorkloadText) -> MemberGroup:
         kind="statefulset" if entry.statefulset else "deployment",
         workload=workload,
         container=entry.container or "",
-        members=tuple(f"{name}-{slot}" for slot in range(entry.count)) if isinstance(entry, WorkloadText) else (name,),
+        members=tuple(f"{name}-{slot}" for slot in range(entry.count or ASSUMED_COUNT))
+        if isinstance(entry, WorkloadText)
+        else (name,),
     )
 
 
@@ -78,6 +81,7 @@ def _build_description(text: KubernetesText, shared: EnvironmentDescription) -> 
         workload=groups[0].workload,
         container=groups[0].container,
         groups=groups if len(groups) > 1 else (),
+        counts_in_cluster=entries[0].count is None,
         dependency_ports={one.name: one.ports for one in dependencies if isinstance(one.ports, dict)},
         pause_helper=build_value(PauseHelper, text.pause_helper) if text.pause_helper else None,
         deploy=build_value(ManifestFiles, text.deploy, manifests=tuple(text.deploy.manifests)) if text.deploy else None,
@@ -116,6 +120,10 @@ def _lint_description(text: KubernetesText, description: EnvironmentDescription,
     if len(description.members) > MAX_MEMBERS:
         message = f"there are {len(description.members)} members; expected at most {MAX_MEMBERS}"
         at.child("members").report("MC016", message, hint="list fewer workloads")
+    entries = _member_entries(text)
+    if (text.deploy is not None or len(entries) > 1) and any(entry.count is None for entry in entries):
+        message = "`count` can be taken from the cluster only if the members are one workload that is already running"
+        at.child("members").report("MC122", message, hint="add the number of replicas, as in `count: 3`")
     _lint_groups(text, at)
     if (
         text.host is not None

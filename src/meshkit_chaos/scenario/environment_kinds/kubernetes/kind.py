@@ -19,6 +19,8 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     POD_TEMPLATES,
     PUBLIC_HELPER_IMAGE,
     KubernetesSettings,
+    kubernetes_settings_of,
+    with_member_count,
 )
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES
@@ -71,6 +73,14 @@ class KubernetesKind(EnvironmentKind):
         """
         return ("limit-cpu", "limit-memory", "drain-node", *(("named-lever",) if description.named_levers else ()))
 
+    def with_size_of(self, description: EnvironmentDescription, other: EnvironmentDescription) -> EnvironmentDescription:
+        is_open = description.settings_as(KubernetesSettings).counts_in_cluster
+        return with_member_count(description, len(other.members)) if is_open else description
+
+    def rollout_groups(self, description: EnvironmentDescription) -> tuple[tuple[str, ...], ...]:
+        deployments = (group.members for group in kubernetes_settings_of(description).groups if group.kind == "deployment")
+        return tuple(names for names in deployments if names[0] not in description.dependency_names)
+
     def version_keys(self, description: EnvironmentDescription) -> tuple[str, ...]:
         return ("image",)
 
@@ -105,8 +115,8 @@ class KubernetesKind(EnvironmentKind):
         With ``stop_by: scaling``, only the last member can be stopped.
         """
         groups = description.settings_as(KubernetesSettings).groups
-        if step.fault == "upgrade" and len(groups) > len({group.label for group in groups}):
-            return "an upgrade replaces whole pods, so list only one container of each pod in the environment file"
+        if step.fault in ("upgrade", "rollout") and len(groups) > len({group.label for group in groups}):
+            return f"{step.fault} replaces whole pods, so list only one container of each pod in the environment file"
         last = description.members[-1].name
         if (
             step.fault == "stop"

@@ -72,10 +72,12 @@ class KubernetesSettings(Struct, frozen=True, kw_only=True):
     helper_image: str = ""
     groups: tuple[MemberGroup, ...] = ()
     dependency_ports: dict[str, dict[str, int]] = {}
+    counts_in_cluster: bool = False
+    """Whether the file gives no ``count``, so that the members are as many as the workload has when a command starts."""
 
     def to_recorded_data(self) -> dict[str, Any]:
         """Return the settings without unused newer keys, so that the digest of an existing file stays the same."""
-        newer = ("helper_image", "groups", "dependency_ports")
+        newer = ("helper_image", "groups", "dependency_ports", "counts_in_cluster")
         return {key: value for key, value in to_json_data(self).items() if value or key not in newer}
 
     def group_of(self, member: str) -> MemberGroup:
@@ -109,6 +111,18 @@ def kubernetes_settings_of(description: EnvironmentDescription) -> KubernetesSet
     mesh, names = description.settings_as(KubernetesSettings), tuple(member.name for member in description.members)
     only = MemberGroup(kind=mesh.workload_kind, workload=mesh.workload, container=mesh.container, members=names)
     return structs.replace(mesh, groups=mesh.groups or (only,))
+
+
+def with_member_count(description: EnvironmentDescription, count: int) -> EnvironmentDescription:
+    """Return an environment whose members are one workload with another number of members."""
+    mesh, first = description.settings_as(KubernetesSettings), description.members[0]
+    names = tuple(f"{first.name.removesuffix('-0')}-{slot}" for slot in range(count))
+    groups = mesh.groups and (structs.replace(mesh.groups[0], members=names), *mesh.groups[1:])
+    return structs.replace(
+        description,
+        members=tuple(structs.replace(first, name=name) for name in names),
+        settings=structs.replace(mesh, groups=groups).to_recorded_data(),
+    )
 
 
 def invalid_namespace_reason(name: str) -> str:

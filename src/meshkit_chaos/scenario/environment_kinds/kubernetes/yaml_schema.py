@@ -25,6 +25,7 @@ _MAX_WORKLOADS: Final = 20
 DEFAULT_HOST: Final = "${member.name}"
 DEFAULT_LEVER_TIMEOUT: Final = Duration(10 * 10**9)
 DEFAULT_STOP_TIMEOUT: Final = Duration(40 * 10**9)
+ASSUMED_COUNT: Final = 3
 
 
 class _ContainerText(StrictModel):
@@ -48,9 +49,10 @@ class _ContainerText(StrictModel):
 class WorkloadText(_ContainerText):
     """A workload whose pods are members. The members are named after it: ``etcd-0``, ``etcd-1`` and so on."""
 
-    count: Annotated[int, Field(ge=1, le=MAX_MEMBERS)] = required_key(
+    count: Annotated[int, Field(ge=1, le=MAX_MEMBERS)] | None = optional_key(
         "The number of replicas. The blast radius is planned for this number, so a run is rejected if the workload has a "
-        "different one.",
+        "different one. If the members are one running workload, such as a Deployment with an autoscaler, omit it to use the "
+        f"number in the cluster. Commands that do not query the cluster then assume {ASSUMED_COUNT}.",
         examples=[3],
     )
     name: Identifier | None = optional_key(

@@ -16,6 +16,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.pause import PodPauser
 from meshkit_chaos.environments.kinds.kubernetes.actions.process_faults import PodProcesses
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import PodLimits
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import restore_resources
+from meshkit_chaos.environments.kinds.kubernetes.actions.rollout import Rollouts
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import DOWN
 from meshkit_chaos.errors import EnvironmentProblem
@@ -36,6 +37,7 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
+from meshkit_chaos.faults.member_action_types import EndRollout
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Duration
 
@@ -46,12 +48,14 @@ class PodLevers:
     Only measurements are kept in memory. The active faults are always read from the cluster.
     """
 
-    def __init__(self, scope: ActionContext, launcher: HelperLauncher, ports: Mapping[str, Mapping[str, int]]) -> None:
+    def __init__(
+        self, scope: ActionContext, launcher: HelperLauncher, ports: Mapping[str, Mapping[str, int]], rollouts: Rollouts
+    ) -> None:
         self._scope, self._launcher, self._built_in = scope, launcher, bool(scope.mesh.helper_image)
         self._processes, self._links = PodProcesses(scope, launcher), PodLinks(scope, launcher, ports)
         self._pauser, self._chaos_mesh_links = PodPauser(scope), ChaosMeshLinks(scope)
         self._stopper, self._limits = PodStopper(scope, self._processes), PodLimits(scope)
-        self.drains = NodeDrains(scope)
+        self.drains, self._rollouts = NodeDrains(scope), rollouts
 
     async def prepare(self, step: FaultStep, members: Collection[str]) -> None:
         """Start the helpers that a step needs if it targets any of these members."""
@@ -87,6 +91,8 @@ class PodLevers:
             case Start():
                 await self._limits.replace_restarted_pods(call.member)
                 await self._stopper.release(call.member)
+            case EndRollout():
+                await self._rollouts.undo_restarts(call.member)
             case Pause():
                 await (self._processes if self._built_in else self._pauser).pause(call.member, max_duration=max_duration)
             case Resume():
@@ -148,6 +154,7 @@ class PodLevers:
                 )
             )
             await self._launcher.delete_pods()
+            await self._rollouts.undo_restarts()
         finally:
             await self._chaos_mesh_links.unshape()  # last: Chaos Mesh enters a pod's network through a running container
 

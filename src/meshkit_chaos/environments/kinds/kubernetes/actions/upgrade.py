@@ -1,7 +1,7 @@
-"""Changes the image from which a member's next pod is created, without starting a rollout.
+"""Changes the members' image, either by a Deployment's rollout or for one member's next pod at a time.
 
-A StatefulSet gets the update strategy ``OnDelete``. A Deployment is paused, and its ReplicaSet's template is changed. The undo
-record is an annotation on the workload, because an irreversible upgrade outlasts the run's Lease.
+For the latter, a StatefulSet gets the update strategy ``OnDelete``. A Deployment is paused, and its ReplicaSet's template is
+changed. The undo record is an annotation on the workload, because an irreversible upgrade outlasts the run's Lease.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import LABEL_PREFIX, ActionContext, fail_after
+from meshkit_chaos.environments.kinds.kubernetes.actions.rollout import Rollouts
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     PODS,
     REPLICA_SETS,
@@ -52,6 +53,11 @@ class _Upgrade(Struct, frozen=True, kw_only=True):
     old_in_pods: str = ""
     replica_set: str = ""
 
+    @property
+    def is_rollout(self) -> bool:
+        """Whether a Deployment's controller replaces the pods, so that no rollout was suspended."""
+        return not self.rollout
+
     def template(self, version: Version) -> KubeObject:
         """Return the patch of a ``spec`` that sets a version's image."""
         image = self.old if version == "old" else self.new
@@ -62,8 +68,8 @@ class _Upgrade(Struct, frozen=True, kw_only=True):
 class PodVersions:
     """Selects the version of the members' next pods, and finds the pods that were upgraded."""
 
-    def __init__(self, scope: ActionContext, description: EnvironmentDescription) -> None:
-        self._scope, self._description = scope, description
+    def __init__(self, scope: ActionContext, description: EnvironmentDescription, rollouts: Rollouts) -> None:
+        self._scope, self._description, self._rollouts = scope, description, rollouts
         self._groups = [one for one in scope.mesh.groups if one.members[0] not in description.dependency_names]
         self._planned: dict[MemberGroup, _Upgrade] = {}
         self._new_digests: dict[str, str] = {}
@@ -118,6 +124,18 @@ class PodVersions:
         await self._patch(self._template_path(group, upgrade), {"spec": upgrade.template(version)})
         self._selected.add(member)
 
+    async def roll_out(self, group: MemberGroup, version: Version) -> None:
+        """Record a Deployment's images, and have its controller move all pods to a version."""
+        upgrade = (await self._read_records()).get(group) or structs.replace(self._planned[group], rollout={}, replica_set="")
+        if await self._was_changed_outside(group, upgrade):
+            raise EnvironmentProblem(f"the image of {group.label} was changed from outside the run")
+        record = {"annotations": {_ANNOTATION: msgspec.json.encode(upgrade).decode()}}
+        await self._rollouts.apply(group, {"metadata": record, "spec": upgrade.template(version)})
+
+    async def was_rolled_out(self, group: MemberGroup) -> bool:
+        upgrade = (await self._read_records()).get(group)
+        return upgrade is not None and upgrade.is_rollout
+
     def is_changing(self, member: str) -> bool:
         """Return whether a version was selected for a member whose pod has not been stopped since."""
         return member in self._selected
@@ -151,18 +169,23 @@ class PodVersions:
         """Return the members whose pod has the new image, or is being replaced and may get it."""
         records = await self._read_records()
         pods = await self._scope.pods.fetch_pods() if records else {}
+        rolled_out = [
+            group
+            for group, upgrade in records.items()
+            if upgrade.is_rollout and _image_of(await self._scope.api.get(self._path(group)), group) == upgrade.new
+        ]
         return tuple(
             member
             for group, upgrade in records.items()
             for member in group.members
-            if (pod := pods.get(member)) is None or pod.terminating or pod.image != upgrade.old_in_pods
+            if group in rolled_out or (pod := pods.get(member)) is None or pod.terminating or pod.image != upgrade.old_in_pods
         )
 
     async def require_finished(self) -> None:
         """Raise EnvironmentProblem if an earlier run has left an upgrade."""
         for group in await self._read_records():
             raise EnvironmentProblem(
-                f"an earlier run left {group.label} in the middle of an upgrade, with its rollouts suspended",
+                f"an earlier run left {group.label} in the middle of an upgrade",
                 hint=f"run `meshkit-chaos recover {self._description.path}`, with --accept to keep the new version",
             )
 
@@ -185,6 +208,10 @@ class PodVersions:
             await self._patch(self._path(group), no_record | {"spec": spec})
             if has_replica_set:  # Kubernetes copies a Deployment's annotations there
                 await self._patch(template_path, no_record)
+            for copy in await self._scope.api.items(REPLICA_SETS.path(self._scope.namespace)) if upgrade.is_rollout else ():
+                is_own = any(owner["name"] == group.workload for owner in dig(copy, "metadata.ownerReferences", ()))
+                if is_own and _ANNOTATION in dig(copy, "metadata.annotations", {}):
+                    await self._scope.api.patch(REPLICA_SETS.path(self._scope.namespace, name_of(copy)), no_record)
 
     async def _was_changed_outside(self, group: MemberGroup, upgrade: _Upgrade) -> bool:
         expected = {upgrade.old} if upgrade.replica_set else {upgrade.old, upgrade.new}
