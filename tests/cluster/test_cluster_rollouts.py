@@ -19,7 +19,6 @@ SCRIPT = "trap 'sleep 2; exit' TERM; sleep 4; echo > /tmp/index.html; httpd -p 8
 ROLLOUT, UPGRADE = ({"fault": fault, "target": {"share": "100%"}} for fault in ("rollout", "upgrade"))
 SPREAD = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "echo"}}}
 ONE_POD_PER_NODE = {"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [SPREAD]}}}
-SERVED = {"probe": {"http": {"url": "http://echo:80/"}, "every": "250ms", "timeout": "1s"}}
 
 
 def start_system(namespace, step, *, replicas=2, strategy="RollingUpdate", blast=None, keys=None, **pod) -> EchoSystem:
@@ -29,8 +28,9 @@ def start_system(namespace, step, *, replicas=2, strategy="RollingUpdate", blast
     manifest["spec"]["strategy"] = {"type": strategy}
     scenario = {"objectives": [{"always": "up", "tolerate": "2s"}], "blast_radius": {"members": blast or replicas}}
     environment = {"ready": {"http": {"url": URL}, "within": "20s"}, "upgrade": {"to": {"image": new}}} | (keys or {})
+    served = {"probe": {"http": {"url": f"http://echo.{namespace.name}.svc:80/"}, "every": "250ms", "timeout": "1s"}}
     return EchoSystem(namespace, manifest, service()).describe(
-        step, scenario=scenario, file={"indicators": {"up": SERVED}}, **environment
+        step, scenario=scenario, file={"indicators": {"up": served}}, **environment
     )
 
 

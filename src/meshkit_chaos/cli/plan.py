@@ -18,7 +18,7 @@ from meshkit_chaos.plan.cordon_permission import CORDON_RISK, find_cordoning_sce
 from meshkit_chaos.plan.upgrade_steps import UPGRADE_RISK, has_upgrade, require_upgrade_permission
 from meshkit_chaos.plan.write_permission import find_writers
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.text_formatting import format_list
 
@@ -50,12 +50,11 @@ def plan_command(
     from meshkit_chaos.report.plan_timeline import format_timeline  # noqa: PLC0415  # start-up time
 
     scenarios, described = load_for_plan(file, environment, selection_filter(selection, tags))
-    if not is_virtual(described) and (environment is None or Path(environment).exists()):
-        described = load_driver(described).with_current_members(described, {})
     chosen = select_scenarios(scenarios.scenarios, patterns=selection, tags=tags)
     driver = load_driver(described)
     described = driver.complete_description(described)
     is_up = environment is not None and not Path(environment).exists()
+    described = described if is_up else driver.with_current_members(described, {})
     plans, refusals = [], []
     for scenario in chosen:
         try:
