@@ -3,8 +3,8 @@
     python bench/power_loss.py             20 runs of each setting, half of them on a busy machine, in about ten minutes
     python bench/power_loss.py --runs 4
 
-It needs root, and Debian's PostgreSQL. The pause is the time between the starts of the last two requests before the first one
-that the crash made fail.
+It needs root, and Debian's PostgreSQL. A run's pause is its longest time without a new request in the 200 ms before the first
+request that the crash made fail.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ import sys
 import tempfile
 from contextlib import nullcontext
 from importlib import resources
+from itertools import pairwise
 from pathlib import Path
 
 from busy_machines import TOOL, busy_machine
@@ -64,7 +65,8 @@ def run_once(project: Path, commit: str, seed: int) -> tuple[str, float]:
     events = [json.loads(line) for line in subprocess.check_output(export).splitlines()]
     crash = next(number for number, event in enumerate(events) if event["type"] in ("fail", "info") and number > 20)
     starts = [event["time"] for event in events[:crash] if event["type"] == "invoke"]
-    verdict, pause = json.loads((out / "verdict.json").read_text())["scenarios"][0]["verdict"], (starts[-1] - starts[-2]) / 1e6
+    pause = max(later - earlier for earlier, later in pairwise(starts) if later > starts[-1] - 200e6) / 1e6
+    verdict = json.loads((out / "verdict.json").read_text())["scenarios"][0]["verdict"]
     sys.stderr.write(f"synchronous_commit={commit}, seed {seed}: {verdict}, pause {pause:.0f} ms\n")
     return verdict, pause
 
