@@ -264,13 +264,12 @@ _CLOSES: Final = (
     "The machine stays up and closes the member's connections, so use `pause` or `partition` to test a silent loss."
 )
 _DROPS: Final = "Packets vanish without an ICMP error or a reset, so the sender learns nothing until it times out."
-_FAKE_CLOCK: Final = "Only the C library's time changes, so file times and the kernel's own timers keep the true time."
 _NEW_FILE: Final = "Connections that are already open keep working, unless you set `reconnect`."
 _DIFFERENCES: Final = {
     "kill": _CLOSES,
     "restart": "In containers and pods, several targets die some milliseconds apart.",
     "power-loss": _CLOSES,
-    "stop": "The member is not killed when its time is up, and is not first taken out of a load balancer.",
+    "stop": "The member is not first taken out of a load balancer, and one that does not exit in time makes the run invalid.",
     "pause": "The kernel still accepts connections, the member's monotonic clock runs on, and it can observe SIGCONT.",
     "rolling-restart": "No new member starts before an old one stops, so use `rollout` to test a Deployment's own strategy.",
     "membership-surge": "The cluster shrinks before it grows, and the leaving member is killed instead of being stopped.",
@@ -282,11 +281,12 @@ _DIFFERENCES: Final = {
     "cpu-pressure": "The member runs at full speed for a part of each scheduling period, instead of evenly slower.",
     "memory-pressure": "A runtime that read its memory limit at start-up does not know of the new one.",
     "io-pressure": "Requests are delayed but never fail, and cached reads and buffered writes stay fast.",
-    "disk-full": "Only `${member.dir}` is full, so the member's output and its temporary files can still be written.",
-    "descriptors": "The limit is lowered instead of being used up, so the member's count of open files does not grow.",
+    "disk-full": "Only `${member.dir}` is full, because of a hidden file there that the member must not delete.",
+    "descriptors": "The soft limit is lowered instead of being used up, so closing newer files frees nothing, a large "
+    "`poll` fails, and children inherit the limit.",
     "corrupt-file": "The member is down while the file changes, so only its start-up sees the damage first.",
-    "clock-jump": _FAKE_CLOCK,
-    "clock-skew": _FAKE_CLOCK,
+    "clock-jump": "File times keep the true time, and under `clock: all` the monotonic clock jumps too, even backwards.",
+    "clock-skew": "File times keep the true time, and under `clock: all` the monotonic clock always shows the wall time.",
     "certificate-expired": "The file is replaced instead of growing old, so the member must reload it.",
     "wrong-name": _NEW_FILE,
     "authority-replaced": _NEW_FILE,

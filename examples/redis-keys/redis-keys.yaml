@@ -4,6 +4,7 @@ name: redis-keys
 kind: process
 class: redis-1-loopback
 clock: wall                           # give the member its own wall clock, but keep the machine's monotonic clock
+accept_risks: [unseen-drift]          # keys expire by the wall clock, so only its drift matters
 
 vars:
   redis: redis-server                 # override with --var redis=/path/to/redis-server

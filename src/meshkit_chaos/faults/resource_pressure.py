@@ -27,7 +27,7 @@ def _check_descriptor_limit_applied(aim: Aim, reading: Reading) -> str | None:
     at_most, is_open = reading.measured[Figure.OPEN_FILES_LIMIT], reading.measured[Figure.OPEN_FILES]
     return (
         f"the member's own limit allowed only {at_most - is_open:g} more descriptors than the {is_open:g} it had open; "
-        "lower `left`"
+        "lower `left`, or keep the member from raising its limit again"
     )
 
 

@@ -28,7 +28,7 @@ from meshkit_chaos.scenario.environment_kinds.registry import is_virtual, kind_o
 from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
 from meshkit_chaos.scenario.model import STEP_TARGET, FaultStep, Scenario
 from meshkit_chaos.scenario.step_count import MAX_STEPS, count_expanded_steps
-from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo import Duration, Ratio
 from meshkit_chaos.slo.probe import ReadyCheck
 
 _MIN_JOURNALED_DISK = "16mb"
@@ -138,6 +138,7 @@ def _check_fault_steps(
             yield PlanRejection(
                 step=step.id, key="with", reason="the environment does not define how to drain a member", hint=hint
             )
+        yield from _check_drift(step, environment)
         yield from _check_target(step, environment, capabilities)
         yield from _check_allowed_exits(step, environment, capabilities)
         if dependency_problems := tuple(check_dependency_target(step, fault, environment)):
@@ -150,6 +151,17 @@ def _check_fault_steps(
             yield PlanRejection(step=step.id, key="target", reason=f"{count} members exceed the blast radius of {max_members}")
         elif not parameter_problems and (reason := _dry_run_injection(step, fault, environment, capabilities.members)):
             yield PlanRejection(step=step.id, key="target", reason=reason)
+
+
+def _check_drift(step: FaultStep, environment: EnvironmentDescription) -> Iterable[PlanRejection]:
+    """Reject a drift of the wall clock alone. A real drift also stretches a lease that is timed by the monotonic clock."""
+    if step.fault != "clock-skew":
+        return
+    drifts = Ratio.parse(str(step.parameters.get("drift", "0%"))).value or (step.ramp and step.ramp.parameter == "drift")
+    if drifts and environment.clock == "wall" and "unseen-drift" not in (environment.accepted_risks or ()):
+        reason = "a real drift also affects the monotonic clock, which `clock: wall` leaves alone"
+        hint = f"write `clock: all` in {environment.path}, or `accept_risks: [unseen-drift]` to test only the wall clock"
+        yield PlanRejection(step=step.id, key="with", reason=reason, hint=hint)
 
 
 def _reject_storage_fault(step: FaultStep, environment: EnvironmentDescription, capabilities: Capabilities) -> PlanRejection:

@@ -287,6 +287,7 @@ RiskName = Literal[
     "replaced-image",
     "shared-labels",
     "unmeasured-memory",
+    "unseen-drift",
     "unseen-loss",
     "unseen-outage",
 ]
