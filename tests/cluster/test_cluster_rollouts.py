@@ -21,12 +21,14 @@ SPREAD = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabel
 ONE_POD_PER_NODE = {"affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [SPREAD]}}}
 
 
-def start_system(namespace, step, *, replicas=2, strategy="RollingUpdate", blast=None, keys=None, **pod) -> EchoSystem:
+def start_system(
+    namespace, step, *, replicas=2, strategy="RollingUpdate", blast=None, keys=None, objective=None, lifecycle=None, **pod
+) -> EchoSystem:
     old, new = (namespace.cluster.add_image(f"localhost/versioned:{one}", files={"/version": one}) for one in "12")
     main = container(image=old, command=["sh", "-c", SCRIPT], readinessProbe={"tcpSocket": {"port": 8000}, "periodSeconds": 1})
-    manifest = workload(main, kind="Deployment", replicas=replicas, **pod)
+    manifest = workload(main | ({"lifecycle": lifecycle} if lifecycle else {}), kind="Deployment", replicas=replicas, **pod)
     manifest["spec"]["strategy"] = {"type": strategy}
-    scenario = {"objectives": [{"always": "up", "tolerate": "2s"}], "blast_radius": {"members": blast or replicas}}
+    scenario = {"objectives": [objective or {"always": "up", "tolerate": "2s"}], "blast_radius": {"members": blast or replicas}}
     environment = {"ready": {"http": {"url": URL}, "within": "20s"}, "upgrade": {"to": {"image": new}}} | (keys or {})
     served = {"probe": {"http": {"url": f"http://echo.{namespace.name}.svc:80/"}, "every": "250ms", "timeout": "1s"}}
     return EchoSystem(namespace, manifest, service()).describe(
@@ -73,6 +75,14 @@ def test_the_verdict_agrees_with_a_real_rollout(namespace, step, settings, is_he
     assert (after | {"at": {}}, bool(after["at"])) == (before, step is ROLLOUT and not hangs)
     system.assert_nothing_left()
     assert is_real_rollout_healthy(namespace) == is_healthy
+
+
+def test_recover_limits_the_outage_inside_a_rollout(namespace):
+    """The old pods stop serving long before the new ones start, and those are ready within the limit."""
+    hook = {"preStop": {"exec": {"command": ["sh", "-c", "killall httpd; sleep 12"]}}}
+    system = start_system(namespace, ROLLOUT, strategy="Recreate", objective={"recover": "up", "within": "10s"}, lifecycle=hook)
+    assert system.run("run", "--allow-upgrade") == 1, system.output
+    assert "during rollout" in system.output
 
 
 def test_a_rollout_needs_permission_and_room_in_the_blast_radius(namespace):

@@ -7,11 +7,11 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.faults.member_action_types import RollOut
 from meshkit_chaos.judge.excuse_causes import find_causes
 from meshkit_chaos.judge.excuses import excuse_expired_wait
 from meshkit_chaos.judge.machine_load import find_shortages
 from meshkit_chaos.judge.outside_changes import find_outside_changes
+from meshkit_chaos.judge.rollout_outages import is_rollout
 from meshkit_chaos.judge.run_validity_checks import describe_file_damage
 from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.run_journal import events as ev
@@ -38,17 +38,19 @@ def judge_failed_starts(record: Record) -> Iterator[Finding]:
         if event.reason.startswith(ev.EXITED_AFTER_START):
             what = f"did not stay up {how if window.version else 'when it was started'}"
         sentence = f"{event.member} {what} {step}: {event.reason}"
-        if _is_rollout(record, event) and not in_revert:
+        slow = "" if event.exited else "; if it only needs more time, raise `ready.within` and `rollback.within`"
+        hint = f"see the log of {event.member}{slow}"
+        if is_rollout(record, event.node) and not in_revert:
+            hint = "a real rollout would hang in the same way; if a new pod only needs more time, raise `ready.within`"
             sentence = f"{window.fault} ({event.node}) failed: {event.reason}"
         if event.unready_since:
             sentence = f"{event.member} was no longer ready after the upgrade ({event.node}): {event.reason}"
-        slow = "" if event.exited else "; if it only needs more time, raise `ready.within` and `rollback.within`"
         finding = Finding(
             about="outcome",
             id=f"{FAILED_START_PREFIX}{event.member}",
             verdict="fail",
             sentence=sentence,
-            hint=f"see the log of {event.member}{slow}",
+            hint=hint,
             evidence=(entry.seq,),
         )
         since = event.unready_since or (window.revert_intended if in_revert else None) or window.intended
@@ -56,10 +58,6 @@ def judge_failed_starts(record: Record) -> Iterator[Finding]:
             yield structs.replace(finding, verdict="inconclusive", sentence=f"{sentence}; but {doubt}")
         else:  # lost time cannot explain an exit
             yield excuse_expired_wait(finding, () if event.exited else find_causes(record), since=since, until=entry.t)
-
-
-def _is_rollout(record: Record, event: ev.StartFailed) -> bool:
-    return any(one.node == event.node and RollOut(event.member) in one.calls for _, one in record.of(ev.FaultIntended))
 
 
 def _find_doubt(record: Record, event: ev.StartFailed, *, since: int, until: int) -> str:
@@ -71,7 +69,7 @@ def _find_doubt(record: Record, event: ev.StartFailed, *, since: int, until: int
     if event.exited:
         was_short = any(one.resource == "memory" and one.start <= until and one.end >= since for one in find_shortages(record))
         return "the machine was short of memory" if was_short else ""
-    if _is_rollout(record, event):
+    if is_rollout(record, event.node):
         return ""  # the members that the rollback finds ready are the old ones
     retried = any(one.node == event.node and one.calls for _, one in record.of(ev.RevertIntended))
     if retried and not event.unready_since and any(done.node == event.node for _, done in record.of(ev.RevertDone)):

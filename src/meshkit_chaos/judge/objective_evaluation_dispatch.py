@@ -20,6 +20,7 @@ from meshkit_chaos.judge.invariant_objectives import judge_always
 from meshkit_chaos.judge.late_steps import describe_changed_timing
 from meshkit_chaos.judge.recovery_objectives import judge_recovery_time, objective_finding
 from meshkit_chaos.judge.recovery_start_points import expected_sampling_end, observation_end, observed_points
+from meshkit_chaos.judge.rollout_outages import limit_rollout_outages
 from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
 from meshkit_chaos.judge.unfinished_upgrade_recoveries import account_for_later_upgrades
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
@@ -46,7 +47,8 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
         """Evaluate the objective on a variant of the record."""
         match objective.form:
             case "converge" | "recover":
-                return judge_recovery_time(variant, objective, indicator, scenario.objectives)
+                measured = judge_recovery_time(variant, objective, indicator, scenario.objectives)
+                return limit_rollout_outages(measured, variant, objective, indicator)
             case "stay":
                 return judge_stay(variant, objective, indicator)
             case "always":

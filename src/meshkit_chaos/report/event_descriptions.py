@@ -113,7 +113,7 @@ def describe_fault(event: ev.FaultIntended, roles_by_node: Mapping[str, str]) ->
         + (f" ({role})" if role else "")
         + describe_link_policy(event.calls)
         + _describe_condition(event.calls)
-        + "".join(f" to the {call.version} version" for call in event.calls if isinstance(call, SelectVersion))
+        + next((f" to the {call.version} version" for call in event.calls if isinstance(call, SelectVersion)), "")
     )
 
 

@@ -31,7 +31,12 @@ from meshkit_chaos.environments.kinds.kubernetes.preflight import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.rbac_manifest_generator import build_rbac_manifests, right_to_create
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import find_cluster_needs
-from meshkit_chaos.environments.kinds.kubernetes.rollout_strategy import Strategy, fetch_strategies, find_rolled_out_groups
+from meshkit_chaos.environments.kinds.kubernetes.rollout_strategy import (
+    Strategy,
+    fetch_strategies,
+    find_rolled_out_groups,
+    find_strategy_problems,
+)
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace, recover_abandoned_namespaces
 from meshkit_chaos.environments.risks import Concern, weigh_concerns
 from meshkit_chaos.environments.secret_resolution import Secrets
@@ -202,7 +207,7 @@ async def _find_unmet_requirements(plan: Plan) -> list[str]:
         reasons = await find_cluster_problems(api, mesh, needs)
         if mesh.deploy is not None:
             await load_validated_manifests(api, mesh, needs)
-            return reasons
+            return [*reasons, *find_strategy_problems(await _read_strategies([plan]), plan)]
         if reasons or await _describe_other_run(api, mesh):  # that run may have changed the workload
             return reasons
         pods = WorkloadPods(api, mesh, folder=None)

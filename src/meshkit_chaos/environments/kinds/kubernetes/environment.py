@@ -380,6 +380,11 @@ class KubernetesEnvironment:
         for member in group.members:
             self._starts.record_stopping(member, pods.get(member))
         await (self.member_versions.roll_out(group, version) if version else self._rollouts.restart(group))
+        if (replicas := dig(await self.scope.pods.fetch_workload(group), "spec.replicas")) != len(group.members):
+            raise EnvironmentProblem(
+                f"{group.label} was scaled from {len(group.members)} to {replicas} replicas during the rollout",
+                hint="suspend its autoscaler for the run",
+            )
 
     async def roll_to(self, member: str, version: Version) -> bool:
         if was_rolled_out := await self.member_versions.was_rolled_out(group := self.scope.mesh.group_of(member)):

@@ -22,7 +22,7 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import HELD_SUFFIX, MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed
-from meshkit_chaos.environments.kinds.kubernetes.rollout_strategy import fetch_strategies
+from meshkit_chaos.environments.kinds.kubernetes.rollout_strategy import fetch_strategies, find_strategy_problems
 from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
 from meshkit_chaos.environments.kinds.kubernetes.service_routes import services_of
 from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import QDISCS_BY_FAULT
@@ -69,12 +69,7 @@ async def find_plan_problems(
         for pod in possible_targets(step, plan, pods).values()
         if step.fault in LIMITED_RESOURCE and (reason := explain_cannot_limit(pod.spec, LIMITED_RESOURCE[step.fault]))
     ]
-    reasons += (
-        f"the strategy of {group.label} is {strategy}, but the blast radius is {plan.blast_radius}: set blast_radius: "
-        f"{{members: {strategy.unavailable}}} in the scenario"
-        for group, strategy in (await fetch_strategies(api, mesh, [plan])).items()
-        if strategy.unavailable > plan.blast_radius
-    )
+    reasons += find_strategy_problems(await fetch_strategies(api, mesh, [plan]), plan)
     if ClusterNeed.LINKS in needs:
         reasons += _find_chaos_mesh_gaps(plan, pods.values(), services or ())
     if ClusterNeed.SERVICE in needs and services is not None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -23,20 +23,21 @@ class Strategy:
     name: str
     surge: int
     unavailable: int
+    is_paused: bool
 
     @classmethod
     def of(cls, deployment: KubeObject) -> Strategy:
         """Resolve percentages as the controller does: the surge is rounded up, and the unavailable pods are rounded down."""
-        replicas = dig(deployment, "spec.replicas", 1)
+        replicas, is_paused = dig(deployment, "spec.replicas", 1), bool(dig(deployment, "spec.paused"))
         if dig(deployment, "spec.strategy.type") == "Recreate":
-            return cls("Recreate", 0, replicas)
+            return cls("Recreate", 0, replicas, is_paused)
 
         def count(key: str) -> float:
             limit = str(dig(deployment, "spec.strategy.rollingUpdate", {}).get(key, _DEFAULT_SHARE))
             return int(limit[:-1]) * replicas / 100 if limit.endswith("%") else int(limit)
 
         surge, unavailable = math.ceil(count("maxSurge")), min(math.floor(count("maxUnavailable")), replicas)
-        return cls("RollingUpdate", surge, unavailable if surge or unavailable else 1)
+        return cls("RollingUpdate", surge, unavailable if surge or unavailable else 1, is_paused)
 
     def __str__(self) -> str:
         return f"{self.name}, which adds up to {self.surge} and takes down up to {self.unavailable} of its pods at once"
@@ -52,3 +53,15 @@ async def fetch_strategies(api: KubeApi, mesh: KubernetesSettings, plans: Iterab
     """Return the strategy of each Deployment that these plans roll out."""
     paths = {one: WORKLOADS[one.kind].path(mesh.namespace, one.workload) for one in find_rolled_out_groups(mesh, plans)}
     return {group: Strategy.of(await api.get(path)) for group, path in paths.items()}
+
+
+def find_strategy_problems(strategies: Mapping[MemberGroup, Strategy], plan: Plan) -> Iterator[str]:
+    """Yield the reasons why a plan cannot roll these Deployments out."""
+    for group, strategy in strategies.items():
+        if strategy.is_paused:
+            yield f"{group.label} is paused, so it cannot roll out: resume it"
+        if strategy.unavailable > plan.blast_radius:
+            yield (
+                f"the strategy of {group.label} is {strategy}, but the blast radius is {plan.blast_radius}: set blast_radius: "
+                f"{{members: {strategy.unavailable}}} in the scenario"
+            )
