@@ -82,7 +82,7 @@ def test_network_faults_take_effect_on_real_etcd(networked: Sandbox, scenario: s
 @pytest.mark.slow
 def test_fault_without_effect_makes_the_run_invalid(networked: Sandbox) -> None:  # noqa: F811  # the fixture
     """etcd sends no UDP, so blocking UDP affects no packet and the run is invalid."""
-    run = with_scenarios(networked, SCENARIOS).run("udp-blocked")
+    run = with_scenarios(networked, SCENARIOS).run("udp-blocked", "--retries", "0")
     assert run.ended() == 2
     assert run.verdict().verdict == "invalid"
     assert any("no packet was affected" in effect.detail for effect in run.events(ev.EffectObserved))

@@ -443,7 +443,7 @@ def test_the_final_read_shows_what_a_canary_does_not_return(place, tmp_path, ver
     write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "2s"}, own="1", other=version)
     add_set_workload(tmp_path)
     share_values(tmp_path)
-    run = place.run("trial")
+    run = place.run("trial", "--retries", "0")  # a retry would find the shared values
     assert (run.ended(within=120), message in str(run.verdict().findings)) == (code, True), run.said()
 
 
@@ -454,7 +454,7 @@ def test_a_new_version_that_refuses_every_write_cannot_pass(place, tmp_path, mem
     write_project(tmp_path, {"to": OTHER}, ONE, {"wait": "8s"}, *then, own="1", other="read-only", members=[*members])
     add_set_workload(tmp_path)
     share_values(tmp_path)
-    run = place.run("trial")
+    run = place.run("trial", "--retries", "0")  # a retry would find the shared values
     assert (run.ended(within=90), "either that version is broken" in str(run.verdict().findings)) == (2, True), run.said()
 
 
@@ -465,7 +465,7 @@ def test_a_member_that_is_stranded_by_an_upgrade_cannot_pass(place, tmp_path, st
     write_project(tmp_path, {"to": OTHER}, *steps, {"wait": "8s"}, own="1", other="strands-peer")
     add_set_workload(tmp_path)
     share_values(tmp_path)
-    run = place.run("trial")
+    run = place.run("trial", "--retries", "0")  # a retry would find the shared values
     assert run.ended(within=90) == 2, run.said()
     assert re.search(f"b acknowledged no write (after the upgrade of {after}|with the new)", str(run.verdict().findings))
 
