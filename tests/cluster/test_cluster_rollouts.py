@@ -77,12 +77,27 @@ def test_the_verdict_agrees_with_a_real_rollout(namespace, step, settings, is_he
     assert is_real_rollout_healthy(namespace) == is_healthy
 
 
-def test_recover_limits_the_outage_inside_a_rollout(namespace):
+@pytest.mark.parametrize("form", ["recover", "converge"])
+def test_a_recovery_objective_limits_the_outage_inside_a_rollout(namespace, form):
     """The old pods stop serving long before the new ones start, and those are ready within the limit."""
     hook = {"preStop": {"exec": {"command": ["sh", "-c", "killall httpd; sleep 12"]}}}
-    system = start_system(namespace, ROLLOUT, strategy="Recreate", objective={"recover": "up", "within": "10s"}, lifecycle=hook)
+    system = start_system(namespace, ROLLOUT, strategy="Recreate", objective={form: "up", "within": "10s"}, lifecycle=hook)
     assert system.run("run", "--allow-upgrade") == 1, system.output
     assert "during rollout" in system.output
+
+
+def test_a_replaced_pod_cannot_meet_an_objective(namespace):
+    """Without a readiness probe, the Service moves to the new pod at once. Only a direct probe still reaches the old one."""
+    script = "trap 'sleep 20; exit' TERM; sleep 8; echo > /tmp/index.html; httpd -p 8000 -h /tmp; sleep 9999 & wait"
+    main = container(
+        image=namespace.cluster.add_image("localhost/versioned:1", files={"/version": "1"}), command=["sh", "-c", script]
+    )
+    served = {"probe": {"http": {"url": URL}, "every": "500ms", "timeout": "1s", "need": "any"}}
+    system = EchoSystem(namespace, workload(main, kind="Deployment", replicas=1)).describe(
+        ROLLOUT, scenario={"objectives": [{"always": "up", "tolerate": "2s"}]}, file={"indicators": {"up": served}}
+    )
+    assert system.run("run", "--allow-upgrade") == 2, system.output
+    assert "without the replaced pods" in system.output
 
 
 def test_a_rollout_needs_permission_and_room_in_the_blast_radius(namespace):

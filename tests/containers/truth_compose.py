@@ -80,7 +80,7 @@ class ComposeDirector(Director):
     def describe(self) -> dict[str, Any]:
         return {
             "kind": "compose",
-            "compose": {"files": ["compose.yaml"]},
+            "compose": {"files": ["compose.yaml"], "shared": [str(self.shared)]},
             "members": MEMBERS,
             "ports": {"http": _PORT},
         }

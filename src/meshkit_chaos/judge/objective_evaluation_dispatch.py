@@ -47,16 +47,16 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
         """Evaluate the objective on a variant of the record."""
         match objective.form:
             case "converge" | "recover":
-                measured = judge_recovery_time(variant, objective, indicator, scenario.objectives)
-                return limit_rollout_outages(measured, variant, objective, indicator)
+                found = judge_recovery_time(variant, objective, indicator, scenario.objectives)
             case "stay":
-                return judge_stay(variant, objective, indicator)
+                found = judge_stay(variant, objective, indicator)
             case "always":
-                return judge_always(variant, objective, indicator)
+                found = judge_always(variant, objective, indicator)
             case "consistent":
                 return judge_consistent(variant, objective)
             case _:
                 assert_never(objective.form)
+        return limit_rollout_outages(found, variant, objective, indicator)
 
     result = account_for_later_upgrades(evaluate(record), record, objective, indicator, scenario.objectives)
     if result.verdict == "pass" and (stall := describe_changed_timing(record)):

@@ -1,4 +1,4 @@
-"""Keeps a Deployment's terminating pod from meeting a ``recover`` objective in place of its replacement."""
+"""Keeps a Deployment's terminating pod from meeting an objective in place of its replacement."""
 
 from __future__ import annotations
 
@@ -70,3 +70,15 @@ def account_for_old_pods(
             measured = passed.measured and structs.replace(passed.measured, hi=a_round.end + query.every - origin.begun)
             return structs.replace(passed, verdict="inconclusive", sentence=sentence, hint=hint, measured=measured)
     return passed
+
+
+def find_ticks_saved_by_old_pods(record: Record, indicator: Indicator) -> set[int]:
+    """Return the rounds in which a probe was bad on the members, while a pod that they had replaced was still probed."""
+    if indicator.probe is None or record.started is None or indicator.source != indicator.probe.name:
+        return set()
+    facts, parsed = JournalFacts(record.entries), parse(indicator.query)
+    assessor = Assessor(
+        indicator, Evaluator(parsed, facts.settings(indicator.source), PrometheusView(parsed, facts.scrape_config))
+    )
+    rounds = (one for one in record.samples.rounds_of(indicator.source) if any(pod.outgoing for pod in one.overlapping or ()))
+    return {one.tick for one in rounds if assessor.at(record.samples, one.tick).state == "bad"}
