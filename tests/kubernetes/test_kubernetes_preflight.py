@@ -45,7 +45,7 @@ ETCD = {"statefulset": "etcd", "count": 3}
         ({"deploy": {"manifests": ["k8s"]}}, "gets its own"),
         ({"namespace": "mesh/../other"}, "not a valid namespace name"),
         ({"namespace": "${var.where}"}, "unknown template"),
-        ({"members": {"statefulset": "etcd"}}, "count"),
+        ({"members": [ETCD, {"deployment": "web"}]}, "count"),
         ({"members": {"count": 3}}, "statefulset"),
         ({"members": {"deployment": "web", "count": 2}, "stop_by": "scaling"}, "one StatefulSet"),
         ({"members": [ETCD, ETCD]}, "two members are called 'etcd-0'"),
@@ -110,7 +110,7 @@ async def test_missing_cluster_features_are_reported(tmp_path: Path) -> None:
             "Chaos Mesh is not installed: add `helper_image.*cannot resize.*metrics-server is not installed",
             reasons,
         )
-        assert await unsupported_reasons(world, "rolling-restart") == ""
+        assert await unsupported_reasons(world, "rolling-restart", accept_risks=["data-loss"]) == ""
         world.cluster.behaviour.chaos_mesh = "webhook down"
         assert re.search(
             "admit a PodChaos: failed calling webhook.*a NetworkChaos", await unsupported_reasons(world, "kill", "latency")

@@ -89,6 +89,14 @@ class WatchedJournal(Journal):
         if sync:
             self.synced = self._offset
 
+    def sync(self) -> None:
+        if self.truth.dead:
+            return
+        if self.world.disk is not None and self.world.disk[0] == "sync" and self.writes >= self.world.disk[1]:
+            self.truth.disk_lost = True
+            raise JournalUnwritable("the journal cannot be synced")
+        self.synced = self._offset
+
     def _trouble(self, line: bytes, *, sync: bool) -> None:
         if self.world.disk is None or self.writes < self.world.disk[1]:
             return

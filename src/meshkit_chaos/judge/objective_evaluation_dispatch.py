@@ -62,7 +62,7 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
     if result.verdict == "pass" and (stall := describe_changed_timing(record)):
         sentence = f"{result.sentence}; but {stall}, so the run did not follow its plan"
         return structs.replace(result, verdict="inconclusive", sentence=sentence, lacks_evidence=True)
-    if objective.form in ("stay", "always"):
+    if objective.type.measures != "recovery":
         result = excuse_split_outage(result, record, indicator)
     return excuse_outages(result, record, objective, indicator, evaluate)
 

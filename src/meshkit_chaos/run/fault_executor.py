@@ -23,7 +23,7 @@ from meshkit_chaos.environments.protocol import (
     ShapesTogether,
     StartsWithoutWaiting,
 )
-from meshkit_chaos.errors import ChaosError, EnvironmentProblem, ExitedAtStartUp, FailedStart
+from meshkit_chaos.errors import ChaosError, EnvironmentProblem, ExitedAtStartUp, FailedStart, JournalUnwritable
 from meshkit_chaos.faults import CATALOGUE, Aim, Join, LeverCall, MemberState, ProcessHit, Shape, Start, lever_name
 from meshkit_chaos.faults.effect_evidence import InjectionProof
 from meshkit_chaos.faults.link_impairment_spec import UNLISTED
@@ -106,6 +106,8 @@ class FaultExecutor:
         self._unconfirmed: set[str] = set()
         self._first_targets: dict[str, tuple[str, ...]] = {}
         self._in_effect: set[str] = set()
+        self._not_begun: set[str] = set()
+        """The injections whose intent is not on disk, and which have therefore done nothing."""
         self.first_holders: dict[str, frozenset[str]] = {}
         """The members that held each role when a fault first referred to it."""
         self.moved_members: set[str] = set()
@@ -159,7 +161,9 @@ class FaultExecutor:
             limit = self._lever_timeout(len(injection.intent.calls) // turns) * turns
             calls = injection.intent.calls
             with self._active.changing(members):
+                self._not_begun.add(node.id)
                 await self._sync()
+                self._not_begun.discard(node.id)
                 async with detect_start(
                     self._environment, self._clock, calls, replacing=before, on_slow_start=partial(self._record_start, node.id)
                 ) as running:
@@ -579,7 +583,9 @@ class FaultExecutor:
         injection = self._injections[node]
         members = injection.intent.members
         self._active.proofs.pop(node, None)
-        calls = self._active.take_revert_calls(injection.proof.fault, members, injection.intent.undo)
+        calls = self._active.take_revert_calls(
+            injection.proof.fault, members, () if node in self._not_begun else injection.intent.undo
+        )
         if self.restores_versions and injection.intent.fault == UPGRADE.kind and node in self._unconfirmed:
             calls = ()  # retrying a broken version would only delay the return to the first one
             self._unconfirmed.discard(node)
@@ -597,7 +603,7 @@ class FaultExecutor:
         with self._active.changing(members):
             while time_left:  # time in which the runner was stalled does not count against the limit
                 until, stalled = self._clock.monotonic_ns() + time_left, self.stalls.total
-                self._emit(ev.RevertIntended(node=node, members=members, calls=calls, deadline=max(until, ready_by)))
+                await self._announce(ev.RevertIntended(node=node, members=members, calls=calls, deadline=max(until, ready_by)))
                 while True:
                     tries += 1
                     crashed |= await self._find_crashed(injection) if problem else set()
@@ -625,6 +631,11 @@ class FaultExecutor:
         if isinstance(hit := injection.proof.condition, ProcessHit) and hit.act != "pause" and not was_down:
             started.not_before, started.since = None, began  # so is the time that its supervisor takes
         self._emit(ev.RevertDone(node=node, running=started.since, starting=started.not_before))
+
+    async def _announce(self, revert: ev.RevertIntended) -> None:
+        self._emit(revert)
+        with contextlib.suppress(JournalUnwritable):  # a revert needs no disk
+            await self._sync()
 
     def _time_to_become_ready(self, calls: tuple[LeverCall, ...]) -> int:
         """Return the ns that the starts among the calls must get. Less would hide a member that never becomes ready."""
