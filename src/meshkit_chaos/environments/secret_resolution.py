@@ -1,4 +1,4 @@
-"""Reads an environment's secrets where they are used, and tells its redactor about them and about its credentials.
+"""Reads an environment's secrets where they are used, and adds them and its credentials to its redactor.
 
 ``Secrets`` fills the values into a member's environment, a command line or a request. Values too short to distinguish from
 ordinary text are rejected. No ``repr`` contains a value.
@@ -102,7 +102,7 @@ def build_redactor(description: EnvironmentDescription, declared: Mapping[str, s
 
 
 def learn_scenarios(redactor: Redactor, description: EnvironmentDescription, scenarios: Iterable[Scenario]) -> None:
-    """Tell a redactor about the credentials in scenarios, including the variables that they use as credentials."""
+    """Add to a redactor the credentials in scenarios, including the variables that they use as credentials."""
     scenarios = tuple(scenarios)
     redactor.learn((scenarios, description))
     queries = (indicator.query for scenario in scenarios for indicator in scenario.indicators)

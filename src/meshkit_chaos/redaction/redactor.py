@@ -150,7 +150,7 @@ class Redactor:
         return mask_positions(self._replace_credentials(text)).encode(errors="surrogateescape")
 
     def _replacements(self) -> dict[str, str]:
-        """Return the mask for each form of each credential that can be told from ordinary text."""
+        """Return the mask for each form of each credential that can be distinguished from ordinary text."""
         if self._forms is None:
             public = " ".join(self._public)
             self._forms = {

@@ -20,13 +20,13 @@ _ASSIGNMENT: Final = re.compile(
 
 
 def learn_env_files(redactor: Redactor, files: Iterable[Path]) -> None:
-    """Tell a redactor about the variables that Compose interpolates, which a service may get under any name."""
+    """Add to a redactor the variables that Compose interpolates, which a service may get under any name."""
     for file in files:
         redactor.learn({"env": {name: "".join(value) for name, *value in _ASSIGNMENT.findall(_read_text(file))}})
 
 
 def learn_project(redactor: Redactor, model: ComposeModel, variables: Mapping[str, str]) -> None:
-    """Tell a redactor about a project's services and secrets, and about the shell ``variables`` that it uses."""
+    """Add to a redactor a project's services and secrets, and the shell ``variables`` that it uses."""
     text = json.dumps(model).replace("$$", "$")
     redactor.learn({"env": {name: value for name, value in variables.items() if json.dumps(value)[1:-1] in text}})
     for name, service in json.loads(text).get("services", {}).items():
@@ -40,7 +40,7 @@ def learn_project(redactor: Redactor, model: ComposeModel, variables: Mapping[st
 
 
 def learn_container(redactor: Redactor, container: Container) -> None:
-    """Tell a redactor about a container's variables, labels and arguments, including those from its image."""
+    """Add to a redactor a container's variables, labels and arguments, including those from its image."""
     config = container.facts["Config"]
     redactor.add({}, public_names=(container.name, config.get("Image") or ""))
     variables = dict(entry.partition("=")[::2] for entry in config.get("Env") or ())

@@ -11,7 +11,7 @@ from meshkit_chaos.redaction.redactor import Redactor
 
 
 def learn_objects(redactor: Redactor, objects: Sequence[KubeObject]) -> None:
-    """Tell a redactor about the Secrets, ConfigMaps, variables, headers and arguments in manifests or pods."""
+    """Add to a redactor the Secrets, ConfigMaps, variables, headers and arguments in manifests or pods."""
     config_maps = {dig(one, "metadata.name"): one.get("data") or {} for one in objects if one.get("kind") == "ConfigMap"}
     redactor.learn([{"env": data} for data in config_maps.values()])
     for secret in (one for one in objects if one.get("kind") == "Secret"):
