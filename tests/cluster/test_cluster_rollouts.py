@@ -118,7 +118,7 @@ def test_the_watchdog_restores_the_template(namespace, step, code):
     system = start_system(namespace, step, keys={"members": {"deployment": "echo"}})
     before, run = template(namespace), system.start("run", "--allow-upgrade", "--out=out")
     system.wait_for_event("fault.intended")
-    time.sleep(2)
+    time.sleep(2)  # the first new pod has been created, and is not ready yet
     os.kill(read_events(system.folder / "out/runs/trial/001").started.pid, signal.SIGKILL)
     run.wait()
     assert system.run("recover", "echo", "--wait=3m") == code, system.output

@@ -94,7 +94,7 @@ def test_the_rollback_of_a_slow_stop_leaves_a_new_process(sandbox):
     write_files(sandbox, "slow", [fault("stop")], objective={"recover": "up", "within": "10s"}, stop_within="1s")
     assert sandbox.command("env", "up", "store.yaml", "--name", "lab")[0] == 0
     assert "start-failed-node-1" not in run(sandbox, "--env", "lab")
-    time.sleep(6)
+    time.sleep(6)  # the old process would have exited by now
     assert re.search(r"node-1\W+up", sandbox.command("env", "status", "lab")[1])
     assert sandbox.command("env", "down", "lab")[0] == 0
 
