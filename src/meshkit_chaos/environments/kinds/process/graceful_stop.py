@@ -67,8 +67,8 @@ async def _terminate_remaining(list_processes: ListProcesses) -> None:
 
 
 async def _wait_for_exit(list_processes: ListProcesses, *, only: str = "") -> None:
-    """Wait until all processes have exited, or ``only`` the one with that identity. They offer no event to wait for."""
-    while any(only in ("", process.identity) for process in await list_processes()):  # noqa: ASYNC110  # polled
+    """Wait until all processes have exited, or ``only`` the one with that identity."""
+    while any(only in ("", process.identity) for process in await list_processes()):  # noqa: ASYNC110  # there is no event to wait for
         await asyncio.sleep(_POLL_INTERVAL_S)
 
 

@@ -58,7 +58,7 @@ class Rollouts:
         await self._wait_for_controller(group)
         with contextlib.suppress(TimeoutError):  # an old pod can still drop requests while it exits
             async with asyncio.timeout(scope.stop_within.seconds):
-                while any(pod.terminating for pod in await scope.pods.list_workload_pods(group)):  # noqa: ASYNC110  # polled
+                while any(pod.terminating for pod in await scope.pods.list_workload_pods(group)):  # noqa: ASYNC110  # the pods are polled
                     await asyncio.sleep(_POLL_INTERVAL_S)
         scope.pods.rolling_out.discard(group.label)
 
