@@ -63,7 +63,7 @@ class Mesh:
             start=self.start,
             until_ready=self.until_ready,
             until_done=self.until_done,
-            has_exited=lambda name: name in self.dead,
+            has_exited=lambda name: asyncio.sleep(0, name in self.dead),
         )
         run_in_virtual_time(VirtualTimeLoop(), start_in_order(specs, steps, within=Duration.parse("30s")))
         return {name: round(at) for name, at in self.started}
