@@ -215,6 +215,7 @@ def _hash_plan(original: Plan, *, binaries: bool) -> str:
     for binary in () if binaries else environment["binaries"].values():
         binary["digest"] = ""
     plan["capabilities"].pop("conditions", None)  # only a capability; the steps show what the run did
+    plan["scenario"]["rollback"].pop("lasting", None)  # derived from the steady state, so it adds nothing
     external = (environment["metrics"] or {}).get("external") or {}
     for section, added in (
         (plan, _PLAN_DEFAULTS),
