@@ -12,10 +12,10 @@ import time
 from pathlib import Path
 
 from history_million import SCENARIOS, START, fill
-
-from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.policy_evaluation import decide
+
+from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.history.database import open_sqlite
 from meshkit_chaos.history.index_reader import IndexReader

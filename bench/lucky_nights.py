@@ -15,9 +15,9 @@ from pathlib import Path
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.intermittent_fix_confirmation import REQUIRED_PASSES
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName

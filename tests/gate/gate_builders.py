@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from meshkit_chaos.gate.evidence_collection import gather_evidence
+from meshkit_chaos.gate.policy_evaluation import decide
+
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_loader import load_policy, parse_overrides
 from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastObjective, PastRun, PastScenario

@@ -8,6 +8,7 @@ import pytest
 from gate_builders import NOW, make_history, make_policy, make_result
 from gate_repository import POLICY, commit_all, git, init_repository, run_gate_check
 from in_process_cli import command, write_scenario_files
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from msgspec import structs
 from virtual_runs import SCENARIO, scenario_text
 from virtual_runs import scenario_file_text as document
@@ -19,7 +20,6 @@ from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName

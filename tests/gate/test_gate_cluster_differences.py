@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 from gate_builders import NOW, SUBJECT, make_decision, make_history, make_overrides, make_policy, make_result, make_run
+from meshkit_chaos.gate.evidence_collection import MAX_FAILURES, gather_evidence
+from meshkit_chaos.gate.policy_evaluation import decide
 from msgspec import structs
 from test_gate_regression_detection import FAST_MS, POLICY, candidate_result, compare_results, past_release
 
 from meshkit_chaos.gate.backtest import run_backtest
-from meshkit_chaos.gate.evidence_collection import MAX_FAILURES, gather_evidence
-from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_selftest import run_self_test
 from meshkit_chaos.gate.scenario_strictness import Relaxation, RelaxedScenario
 from meshkit_chaos.history.data_model import PastScenario

@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from meshkit_chaos.gate.evidence_collection import MAX_DIGEST_RESULTS, gather_evidence
+from meshkit_chaos.gate.policy_evaluation import decide
 from msgspec import structs
 
 from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.evidence_collection import MAX_DIGEST_RESULTS, gather_evidence
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.policy_selftest import run_self_test
 from meshkit_chaos.gate.synthetic_passing_history import (

@@ -7,13 +7,13 @@ import re
 import pytest
 from gate_builders import NOW, SUBJECT, make_decision, make_history, make_policy, make_result, make_run
 from in_process_cli import command
+from meshkit_chaos.gate.evidence_collection import gather_evidence
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from msgspec import structs
 from real_repository import imported_run, start_repository
 
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.tested_digests import last_tested_digests
 from meshkit_chaos.history.data_model import RecordedScenarios, RunContext
 from meshkit_chaos.run_journal.executable_info import BinaryFacts

@@ -15,15 +15,15 @@ from gate_builders import (
     make_result,
     make_run,
 )
+from meshkit_chaos.gate.evidence_collection import gather_evidence
+from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
+from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from msgspec import structs
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.evidence_collection import gather_evidence
-from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
 from meshkit_chaos.gate.override_renewals import with_renewals
-from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.policy_loader import parse_overrides
-from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName

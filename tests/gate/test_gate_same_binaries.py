@@ -10,18 +10,18 @@ from gate_builders import NOW, SUBJECT, make_history, make_policy, make_result
 from gate_repository import git
 from life_model import SCENARIO, SCENARIOS
 from life_oracle import Scenario
+from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling
+from meshkit_chaos.gate.evidence_collection import gather_evidence
+from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
+from meshkit_chaos.gate.policy_evaluation import decide
+from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from msgspec import structs
 from real_repository import commit_and_push, imported_run, start_repository, write_scenarios
 
-from meshkit_chaos.gate.environment_file_diff import changed_settings, describe_missing_tooling
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.fault_coverage import can_repeat_faults
-from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
-from meshkit_chaos.gate.policy_evaluation import decide
-from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from meshkit_chaos.gate.release_check_workflow import Gate
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
 from meshkit_chaos.history.data_model import RecordedScenarios, ResultQuery, RunContext

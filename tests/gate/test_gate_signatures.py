@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 from gate_builders import make_decision, make_history, make_overrides, make_result
+from meshkit_chaos.gate.evidence_collection import gather_evidence
+from meshkit_chaos.gate.policy_evaluation import decide
 from msgspec import structs
 from test_gate_properties import OVERRIDE_TEMPLATE
 
 from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.evidence_collection import gather_evidence
 from meshkit_chaos.gate.override_data_model import SIGNATURE_NAMESPACE, Overrides, Proof
 from meshkit_chaos.gate.override_signatures import check_signatures
-from meshkit_chaos.gate.policy_evaluation import decide
 
 pytestmark = pytest.mark.skipif(shutil.which("ssh-keygen") is None, reason="ssh-keygen (OpenSSH) is not installed")
 VALID_OVERRIDES = make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}")

@@ -22,13 +22,13 @@ from history_builder import (
 from in_process_cli import command
 from life_model import MESH, SCENARIO, SCENARIOS
 from life_oracle import Scenario
+from meshkit_chaos.gate.evidence_collection import MAX_EARLIER_RESULTS
+from meshkit_chaos.gate.scenario_filter_by_branch import MAX_SEARCHED_INVOCATIONS
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.gate import policy_and_override_reading
-from meshkit_chaos.gate.evidence_collection import MAX_EARLIER_RESULTS
 from meshkit_chaos.gate.history_window import pass_window
 from meshkit_chaos.gate.policy_data_model import FailureLimit, Policy, Requirement
-from meshkit_chaos.gate.scenario_filter_by_branch import MAX_SEARCHED_INVOCATIONS
 from meshkit_chaos.history import old_passes
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.evidence_archives import collect_evidence

@@ -20,10 +20,11 @@ from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.commit_name_resolution import pin_subject
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256
+from meshkit_chaos.gate.shared_history import find_shared_history
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import POLICY, SCENARIOS, load_checked_scenarios, load_scenarios_alone
 from meshkit_chaos.plan import fault_steps
-from meshkit_chaos.project.lookup import reading_project_at
+from meshkit_chaos.project.lookup import current_project, reading_project_at
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
 from meshkit_chaos.slo import Duration
 
@@ -181,7 +182,9 @@ def check_gate(
     store = _optional_str(artifacts) or os.environ.get("MESHKIT_CHAOS_ARTIFACTS") or None
     rules = read_policy(_required_path("policy", policy), policy_ref)
     with reading_project_at(policy_ref):
-        decision = check_release(gate, rules, build, history=_resolve_history_location(history), artifacts=store)
+        remote = "" if history or os.environ.get(HISTORY_VARIABLE) else find_shared_history(current_project())
+        location = _resolve_history_location(history)
+        decision = check_release(gate, rules, build, history=location, artifacts=store, remote=remote)
     return to_gate_decision(decision)
 
 

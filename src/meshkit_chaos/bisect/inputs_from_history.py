@@ -14,10 +14,10 @@ from typing import Final
 from msgspec import Struct, structs
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
-from meshkit_chaos.gate.candidate_build_matching import MIN_HASH_LENGTH
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_single_fanout, restrict_to_cluster
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
+from meshkit_chaos.history.timeline import MIN_HASH_LENGTH
 from meshkit_chaos.trends.lasting_change_summaries import find_lasting_changes, runs_oldest_first
 from meshkit_chaos.trends.results_by_branch import branch_of
 from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS, find_explaining_change, find_failure_streak

@@ -22,11 +22,11 @@ from meshkit_chaos.commit_builds.python_imports import IMPORT_HINT, find_imports
 from meshkit_chaos.commit_builds.replaced_files import find_replaced_files
 from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.errors import DocumentError
-from meshkit_chaos.gate.system_inputs import system_settings
 from meshkit_chaos.input_files import load_environment_if_valid, named_environment_file, read_document
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.tested_files.declarations import hash_settings
 from meshkit_chaos.text_formatting import format_list
 
 
@@ -111,4 +111,4 @@ def _launch_settings(runner: CommitRunner, found: EnvironmentDescription, assume
     programs = [word for one in system_programs(found) for word in one.command[:1]]
     programs += [one.path + one.digest for one in found.binaries.values() if (one.name, bool(one.build)) not in varied]
     joining = found.membership.env if found.membership else None
-    return system_settings(found), [expand_variables(found, word) for word in programs], found.settings, joining
+    return hash_settings(found), [expand_variables(found, word) for word in programs], found.settings, joining

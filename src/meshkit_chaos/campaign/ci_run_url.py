@@ -8,7 +8,6 @@ from urllib.parse import quote
 
 _GITHUB: Final = "/actions/runs/"
 _AZURE: Final = "/_build/results?buildId="
-_MARKERS: Final = ("CI", "TF_BUILD", "JENKINS_URL", "TEAMCITY_VERSION", "CODEBUILD_BUILD_ID")
 
 
 def ci_run_url(variables: Mapping[str, str]) -> str:
@@ -22,12 +21,6 @@ def ci_run_url(variables: Mapping[str, str]) -> str:
     if server and project and build:
         return f"{server.rstrip('/')}/{quote(project)}{_AZURE}{build}"
     return variables.get("CI_PIPELINE_URL") or variables.get("CI_JOB_URL") or variables.get("BUILD_URL", "")
-
-
-def is_ci_job(variables: Mapping[str, str]) -> bool:
-    """Return whether a CI system started this process. Most of those whose URL is unknown set ``CI``."""
-    is_marked = any(variables.get(name, "").lower() not in ("", "0", "false") for name in _MARKERS)
-    return is_marked or bool(ci_run_url(variables))
 
 
 def artifacts_url(run_url: str) -> str:

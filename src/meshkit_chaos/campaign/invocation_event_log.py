@@ -16,10 +16,9 @@ from meshkit_chaos.campaign.json_lines_writer import JsonLinesWriter
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.json_codec import convert, encode
 from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.tested_files.lists import FileList, Unconfirmed
 
 LOG: Final = "invocation.jsonl"
-EDITED_SUFFIX: Final = "-dirty"
-"""Follows a commit whose checkout had edits, as in ``git describe``."""
 
 
 class AnnouncedScenario(Struct, frozen=True, kw_only=True):
@@ -49,17 +48,8 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     ``built_from``: the environment file that declares the binaries, if ``--built`` supplied them. ``ci_run``: the URL of the CI
     run. ``tree``: git's hash of the files in the subject's commit, if git knew that commit. ``out``: the results directory,
     which ``recover`` needs. ``environment_file``: the file that was deployed, relative to the working directory if possible.
-    ``scripts``: the digests of the scripts that measure the system or inject faults, by path from that file's directory.
-    ``named_files``: a digest of the files in ``tree`` that the members' settings name.
-    ``checkout``: the commit whose binaries or files were deployed, if that is known to differ from the subject's.
-    ``uncommitted``: members may have got source files that are not in the subject's commit.
-    ``edited``: those of them that look like source code, and differ in more than version stamps.
-    ``edited_settings``: the environment, Compose and configuration files with uncommitted settings. Empty in a CI job.
-    ``edited_tests``: the scenario file, environment files and ``scripts`` that have uncommitted changes. Empty in a CI job.
-    ``outdated``: ``checkout`` or ``edited`` describes an earlier ``env up``, and not the working directory.
-    ``scenario_checkouts``: like ``checkout``, for the scenarios whose ``binaries`` lie in a checkout of another commit.
-    ``old_commit``: the commit of an upgrade's old version, if its ``binaries`` lie in another checkout. It ends in ``-dirty``
-    if that checkout had edits.
+    ``edited_settings``: a part of ``edited`` that earlier releases listed separately. See ``TestedFiles`` for the fields that
+    it has too.
     ``repeat``: the value of ``--repeat``, or 0. ``spread``: the value of ``--spread`` in ns, or 0.
     ``directory``: the working directory from the root of its git repository, or empty if it is unknown.
     """
@@ -84,16 +74,15 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     tree: str = ""
     out: str = ""
     environment_file: str = ""
-    scripts: dict[str, str] = {}
-    named_files: str = ""
+    system: FileList = {}
+    test: FileList = {}
+    unconfirmed: Unconfirmed = ""
     directory: str = ""
     checkout: str = ""
-    uncommitted: bool = False
     edited: tuple[str, ...] = ()
     edited_settings: tuple[str, ...] = ()
     edited_tests: tuple[str, ...] = ()
     outdated: bool = False
-    old_commit: str = ""
     scenario_checkouts: dict[str, str] = {}
     repeat: int = 0
     spread: int = 0

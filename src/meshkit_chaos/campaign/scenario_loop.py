@@ -14,6 +14,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, Protocol
 
+from msgspec import structs
+
 from meshkit_chaos import __version__
 from meshkit_chaos.campaign.invocation_event_log import (
     AnnouncedScenario,
@@ -27,7 +29,6 @@ from meshkit_chaos.campaign.invocation_event_log import (
 from meshkit_chaos.campaign.retries import DEFAULT_RETRIES, choose_next_run, without_objectives
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.clock import Clock, ulid
-from meshkit_chaos.environments.scenario_scripts import read_script_digests
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, JournalUnwritable
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence
@@ -41,6 +42,7 @@ from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.tested_files.lists import TestedFiles
 
 DEFAULT_RESULTS: Final = Path("chaos-results")
 RUNS: Final = "runs"
@@ -96,9 +98,8 @@ class Campaign:
     ``stop_reason`` is called before each run, and returns a reason to stop or an empty string. ``previous_ids`` maps the id of
     a renamed scenario to its previous id. ``moment`` is the injection offset of every run, or None for a random one. ``search``
     chooses the number of runs and their injection offsets, and all these runs share one seed. ``options``, ``built_from``,
-    ``ci_run``, ``tree``, ``named_files``, ``checkout``, ``scenario_checkouts``, ``old_commit``, ``uncommitted``, ``edited``,
-    ``edited_settings``, ``edited_tests``, ``outdated``, ``repeat``, ``spread``, ``directory`` and ``environment_file`` are only
-    recorded in ``InvocationStarted``, and the result of ``find_edits`` in ``RunEnded``.
+    ``ci_run``, ``tested``, ``repeat``, ``spread``, ``directory`` and ``environment_file`` are only recorded in
+    ``InvocationStarted``, and the result of ``find_edits`` in ``RunEnded``.
     """
 
     out: Path
@@ -127,16 +128,7 @@ class Campaign:
     options: tuple[str, ...] | None = None
     built_from: str = ""
     ci_run: str = ""
-    tree: str = ""
-    named_files: str = ""
-    checkout: str = ""
-    uncommitted: bool = False
-    edited: tuple[str, ...] = ()
-    edited_settings: tuple[str, ...] = ()
-    edited_tests: tuple[str, ...] = ()
-    outdated: bool = False
-    old_commit: str = ""
-    scenario_checkouts: Mapping[str, str] = field(default_factory=dict)
+    tested: TestedFiles = field(default_factory=TestedFiles)
     repeat: int = 0
     spread: int = 0
     find_edits: Callable[[], tuple[str, ...]] = tuple
@@ -179,22 +171,12 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
         options=campaign.options,
         built_from=campaign.built_from,
         ci_run=campaign.ci_run,
-        tree=campaign.tree,
         directory=campaign.directory,
-        named_files=campaign.named_files,
-        checkout=campaign.checkout,
-        uncommitted=campaign.uncommitted,
-        edited=campaign.edited,
-        edited_settings=campaign.edited_settings,
-        edited_tests=campaign.edited_tests,
-        outdated=campaign.outdated,
-        old_commit=campaign.old_commit,
-        scenario_checkouts=dict(campaign.scenario_checkouts),
+        **structs.asdict(campaign.tested),
         repeat=campaign.repeat,
         spread=campaign.spread,
         out=str(campaign.out),
         environment_file=campaign.environment_file,
-        scripts=read_script_digests(campaign.scenarios, campaign.environment),
         scenarios=tuple(
             AnnouncedScenario(
                 id=scenario.id,

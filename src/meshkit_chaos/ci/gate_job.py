@@ -118,12 +118,8 @@ def decide(job: TrustedJob, labels: dict[str, str], digests: tuple[str, ...], *,
     (job.workspace / _SUMMARY).write_text(decision_markdown(decision), encoding="utf-8")
     (job.workspace / _JUNIT).write_bytes(decision_junit(decision))
     show_summary(job.steps, job.context, job.workspace / _SUMMARY)
-    if code == CannotRun.exit_code:
-        logger.info(
-            "hint: to test a commit in CI, start the nightly pipeline on it, or the on-demand one with `repeats` and `keep`"
-        )
-        if job.remote:
-            logger.info("hint: if you run it on your own machine, follow `history import` with `history push`")
+    if code == CannotRun.exit_code and job.remote:
+        logger.info("hint: if you run a scenario on your own machine, follow `history import` with `history push`")
     return decision if code == decision.exit_code else None
 
 
@@ -133,17 +129,12 @@ def matches_by_digest(job: TrustedJob) -> bool:
 
 
 def _check_digest_option(job: TrustedJob, digests: tuple[str, ...]) -> None:
-    """Raise UsageError unless digests are given exactly if the policy checks them."""
+    """Raise UsageError if the policy needs digests, and none are given."""
     if matches_by_digest(job) and not digests:
         raise UsageError(
             "the policy has `match: digest`, but no digest was given",
             hint=f"set the input `digest` (--digest) to the SHA-256 of each binary to release, or to `{TESTED}` if the release "
             "job downloads the tested binaries",
-        )
-    if digests and not matches_by_digest(job):
-        raise UsageError(
-            "the policy has `match: commit`, so the gate would not check the given digest",
-            hint="set `match: digest` in the policy, or remove the input `digest` (--digest)",
         )
 
 
@@ -170,7 +161,7 @@ def _describe_binaries(job: TrustedJob, decision: Decision) -> dict[str, str]:
         results = [one for commit in commits for one in history.results(ResultQuery(subject={"commit": commit}))]
     results = sorted((one for one in results if not one.simulated), key=lambda one: one.at, reverse=True)
     passed = (deployed_digests(one) for one in results if one.verdict == "pass" or one.invocation in used)
-    digests = set(decision.digests.values()) if decision.match == "digest" else set[str]().union(*passed)
+    digests = set(decision.digests.values()) if decision.digests else set[str]().union(*passed)
     return {"digest": ",".join(sorted(digests)), "run": _find_building_run(results, digests)}
 
 

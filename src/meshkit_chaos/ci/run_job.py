@@ -52,6 +52,7 @@ class RunRequest:
     night: int | None = None
     trigger: str | None = None
     native: bool = False
+    deployed: bool = False
     allow_commands: bool = False
 
 
@@ -139,6 +140,8 @@ def _run_options(job: JobContext, project: ProjectSettings, target: Target, requ
         repeat=request.repeat,
         retries=request.retries,
         control=project.control and full,
+        deployed=request.deployed or project.deployed,
+        detected=not (request.deployed or project.deployed),
         allow_commands=request.allow_commands,
     )
 

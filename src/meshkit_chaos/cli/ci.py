@@ -78,6 +78,12 @@ def ci_command(context: click.Context) -> None:
     help="What started the job. Only `nightly` counts as the scheduled run.  [default: detected]",
 )
 @_NATIVE
+@click.option(
+    "--deployed",
+    is_flag=True,
+    help="State that an earlier step deployed the commit to the running system, or built its binaries. The gate does not "
+    "count such a pass otherwise.",
+)
 @CONTEXT
 @ALLOW
 @job_command

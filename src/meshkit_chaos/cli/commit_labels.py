@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshkit_chaos.gate.candidate_build_matching import is_same_commit
 from meshkit_chaos.gate.commit_name_resolution import full_hash
 from meshkit_chaos.history.data_model import HistoryReader
+from meshkit_chaos.history.timeline import is_same_commit
 
 
 def with_stored_commit(history: HistoryReader, labels: dict[str, str]) -> dict[str, str]:

@@ -13,16 +13,18 @@ from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
 from meshkit_chaos.cli.gate_override import override_command, revoke_command
 from meshkit_chaos.cli.history_options import HISTORY, add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, parse_key_values, should_use_colour
-from meshkit_chaos.cli.project_defaults import POLICY_FILE, existing_overrides, from_project
+from meshkit_chaos.cli.project_defaults import POLICY_FILE, existing_overrides, from_project, is_given
 from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256
+from meshkit_chaos.gate.shared_history import find_shared_history
 from meshkit_chaos.gate.tested_digests import TESTED
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.lookup import current_project
 
 if TYPE_CHECKING:
     from meshkit_chaos.gate.candidate_build_matching import Subject
@@ -105,6 +107,7 @@ def check_command(
     form: str,
 ) -> int:
     """Check whether a build may be released. If the gate is closed, show why, since when, and how to open it.
+    Without --history, the project's shared history is pulled first.
 
     Exits with code 0 if the gate is open, and 1 if a failure blocks the build. Exits with code 2 if a required result is
     missing, too old or for another build, or if the policy requires nothing. Exits with code 4 if the policy is missing or
@@ -114,7 +117,8 @@ def check_command(
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
     tested = TESTED in digests and not Path(TESTED).is_file()
     subject = parse_subject(stated, tuple(digest for digest in digests if not tested or digest != TESTED))
-    decision = check_release(gate, rules, subject, history=history, artifacts=artifacts, tested=tested)
+    remote = "" if is_given(click.get_current_context(), "history") else find_shared_history(current_project())
+    decision = check_release(gate, rules, subject, history=history, artifacts=artifacts, remote=remote, tested=tested)
     _print_decision(decision, form)
     if form != "text":
         from meshkit_chaos.report.gate_wording import format_headline  # noqa: PLC0415  # start-up time
@@ -183,13 +187,13 @@ def backtest_command(policy: Path, history: str, last: str | None, form: str) ->
 
     Exits with code 0, or with code 2 if the history has nothing to replay.
     """
-    from meshkit_chaos.gate.backtest import build_locator, run_backtest  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.backtest import run_backtest  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.text_escaping import one_line  # noqa: PLC0415  # start-up time
 
     rules = read_policy(policy, None)
     since = SystemClock().wall_ns() - parse_duration_option(last, option="--last").ns if last else None
     with open_history(history) as reader:
-        found = run_backtest(reader, rules, since=since, before=None, locate=build_locator(reader, rules))
+        found = run_backtest(reader, rules, since=since, history=reader)
     if form == "json":
         blocked = [to_plain_data(one) for one in found.blocked]
         click.echo(format_json({"sentence": found.sentence, "replayed": len(found.replayed), "blocked": blocked}))

@@ -176,8 +176,8 @@ def _load_compared_releases(policy_file: Path, now: int) -> BaselineRetention | 
 
     Return None if the policy has no regression check.
     """
-    from meshkit_chaos.gate.evidence_collection import MAX_BASELINE_RESULTS, MAX_CLUSTER_BASELINE_RESULTS  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.policy_and_override_reading import read_policy  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.regression_check import MAX_BASELINE_RESULTS, MAX_CLUSTER_BASELINE_RESULTS  # noqa: PLC0415  # start-up time
 
     policy = read_policy(policy_file, None)
     if policy.regression is None:

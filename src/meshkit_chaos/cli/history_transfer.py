@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
-from msgspec import structs
 
 from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.cli.history import EXIT_PROBLEMS
@@ -18,25 +16,13 @@ from meshkit_chaos.cli.project_defaults import require_remote
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.commit_name_resolution import full_hash
-from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidence
-from meshkit_chaos.history.file_store import FileStore
-from meshkit_chaos.history.git_branch_store import GitBranchStore
 from meshkit_chaos.history.member_log_archives import read_logs
 from meshkit_chaos.history.old_passes import PassWindow
-from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA, area_of, new_area_name, normalise_repository_url
-from meshkit_chaos.history.project_registry import (
-    RemoteArea,
-    projects_in_remote,
-    register_in_index,
-    register_in_remote,
-    require_identity,
-    warn_about_namesake,
-)
 from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.remote_project_area import open_project_area
 from meshkit_chaos.history.remote_sync import TransferReport, pull, push
 from meshkit_chaos.history.result_import_and_storage import no_documents
-from meshkit_chaos.history.storage_url_opener import open_remote_store
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
@@ -56,7 +42,7 @@ def push_command(remote: str, history: str, artifacts: str | None, form: str) ->
 
     A missing git branch is created as an orphan branch, separate from the source code. Concurrent pushes are safe.
     """
-    with open_history(history, artifacts=artifacts) as opened, _open_project_area(remote, opened, register=True) as shelf:
+    with open_history(history, artifacts=artifacts) as opened, open_project_area(remote, opened, register=True) as shelf:
         return _print_transfer(push(opened, shelf), f"pushed to {shelf.where}", form)
 
 
@@ -114,38 +100,13 @@ def pull_command(
     labels = tuple(label for commit in commits if commit.strip() for label in (commit, full_hash(commit.strip(), Path())))
     with (
         open_history(history, artifacts=artifacts, make=True) as opened,
-        _open_project_area(remote, opened, register=False) as shelf,
+        open_project_area(remote, opened, register=False) as shelf,
     ):
         oldest = opened.clock.wall_ns() - parse_duration_option(since, option="--since").ns if since else 0
         make = render_reports if documents else no_documents
         passes = None if window is None else PassWindow(since=opened.clock.wall_ns() - window.ns, commits=labels)
         pulled = pull(opened, shelf, since=oldest, passes=passes, logs=not no_logs, documents=make)
         return _print_transfer(pulled, f"pulled from {shelf.where}", form)
-
-
-@contextmanager
-def _open_project_area(remote: str, history: History, *, register: bool) -> Iterator[FileStore]:
-    """Open the section (area) of a remote history store that holds this project's results.
-
-    With ``register``, as for a push, the project is registered in the remote. Otherwise, as for a pull, the local history
-    records which area it reads.
-    """
-    local = detect_project()
-    with open_remote_store(remote) as store:
-        project = structs.replace(
-            local, host=isinstance(store, GitBranchStore) and normalise_repository_url(store.url) == local.repository
-        )
-        registered = projects_in_remote(store)
-        require_identity(project, registered, where=store.where, writes=register)
-        warn_about_namesake(project, registered)
-        registered = register_in_remote(store, project) if register else registered
-        if (area := area_of(project, registered)) == MAIN_AREA:
-            yield store
-            return
-        area = area or new_area_name(project)
-        if not register and history.key_area == MAIN_AREA:
-            register_in_index(history.database, structs.replace(local, remote_area=area))
-        yield RemoteArea(store, area)
 
 
 def _print_transfer(transferred: TransferReport, action: str, output_format: str) -> int:

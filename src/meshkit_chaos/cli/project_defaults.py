@@ -22,7 +22,7 @@ def from_project(choose: Callable[[ProjectSettings], object], *, needs_file: boo
 
     def fill_in(context: click.Context, parameter: click.Parameter, value: Any) -> Any:
         """Return the value for the parameter."""
-        if _is_given(context, parameter.name or "") or context.resilient_parsing:
+        if is_given(context, parameter.name or "") or context.resilient_parsing:
             return value
         project = project_or_defaults() if context.command.name == "recover" else current_project()
         chosen = choose(project) if project.found or not needs_file else None
@@ -106,7 +106,7 @@ def fallback_environment(project: ProjectSettings) -> str:
     return str(project.folder / first) if is_file_name(first) else first
 
 
-def _is_given(context: click.Context, name: str) -> bool:
+def is_given(context: click.Context, name: str) -> bool:
     """Return whether the command line or an environment variable sets a parameter."""
     sources = click.core.ParameterSource
     return context.get_parameter_source(name) in (sources.COMMANDLINE, sources.ENVIRONMENT)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 
 import click
@@ -27,8 +28,12 @@ from meshkit_chaos.cli.options import (
     parse_nonnegative_duration,
     parse_pinned_subject,
 )
+from meshkit_chaos.cli.project_defaults import trust_ref
 from meshkit_chaos.cli.verdict_output import print_verdict
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.given_build import in_given_build
 from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, RunOptions, TargetOptions, choose_seed, run_scenarios
+from meshkit_chaos.project.lookup import project_or_defaults
 
 
 @click.command(
@@ -85,6 +90,25 @@ from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, RunOpt
     multiple=True,
     help="A label that identifies the build under test, such as commit=4f1c9e2, version=1.4.2 or branch=main. Can be repeated.",
 )
+@click.option(
+    "--build",
+    metavar="COMMIT",
+    help="Test this commit instead of the checkout, with the scenarios that the gate requires of it. The command builds its "
+    "binaries, and labels the results.",
+)
+@click.option(
+    "--policy-ref",
+    metavar="REF",
+    is_eager=True,
+    callback=trust_ref,
+    help="With --build, the protected branch.  [default: the default branch]",
+)
+@click.option(
+    "--deployed/--detected",
+    default=None,
+    help="--deployed states that a running system, or a binary that you built without `native build`, is the labelled "
+    "commit's. With --detected, the label says nothing about a running system.",
+)
 @click.option("--wait", default="0s", metavar="DURATION", help="How long to wait if another run is using the environment.")
 @click.option(
     "--lease",
@@ -116,6 +140,9 @@ def run_command(
     out: Path | None,
     shard: str | None,
     subject: tuple[str, ...],
+    build: str | None,
+    policy_ref: str | None,
+    deployed: bool | None,
     wait: str,
     lease_name: str | None,
     history: str,
@@ -156,7 +183,11 @@ def run_command(
         moment=None if moment is None else parse_nonnegative_duration(moment, option="--moment"),
         control=control,
         subject=parse_pinned_subject(subject),
+        deployed=(project_or_defaults().deployed or None) if deployed is None else deployed,
         out=out,
     )
-    with run_scenarios(target, options) as results:
+    if policy_ref and not build:
+        raise UsageError("--policy-ref has no effect without --build", hint="add --build COMMIT, or remove --policy-ref")
+    checkout = in_given_build(target, options, build=build, policy_ref=policy_ref) if build else nullcontext((target, options))
+    with checkout as (target, options), run_scenarios(target, options) as results:
         return print_verdict(results, output_format=form)

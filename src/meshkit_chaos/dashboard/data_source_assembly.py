@@ -7,10 +7,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.gate.candidate_build_matching import is_same_commit
-from meshkit_chaos.gate.policy_and_override_reading import build_scenario_sources, read_policy
+from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.release_check_workflow import Gate
+from meshkit_chaos.gate.sources import build_retirement_check
 from meshkit_chaos.git import git_output
+from meshkit_chaos.history.timeline import is_same_commit
 
 if TYPE_CHECKING:
     from meshkit_chaos.dashboard.data_sources import DataSources
@@ -73,7 +74,7 @@ def build_sources(
             overrides=gate.load_overrides_file,
             log=lambda: gate_log.read() if gate_log is not None else None,
             decide=partial(gate.decide, history),
-            forms=lambda: build_scenario_sources(history, rules, policy_ref if rules is not None else None),
+            is_retired=lambda reader: build_retirement_check(history, reader, rules, policy_ref),
             decisions=StoredDecisions(history.store).newest,
         ),
     )

@@ -33,7 +33,7 @@ from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
+from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.gate.stored_decisions import merge_stored_decisions
 from meshkit_chaos.history.data_model import HistoryReader, OverviewReader, PastInvocation
 from meshkit_chaos.history.member_log_archives import LogArchive
@@ -105,19 +105,23 @@ def no_deliveries(count: int) -> tuple[Delivery, ...]:
     return ()
 
 
+def _decide_without_git(reader: HistoryReader, policy: Policy, subject: Subject, now: int, overrides: Overrides) -> Decision:
+    return evaluate_gate(Sources(reader, policy, subject, now=now), overrides)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateFiles:
     """Callbacks that load the release gate's inputs and records, called again for each dashboard page.
 
     ``overrides`` loads the overrides, and ``log`` loads the bytes of the gate's audit log, or None if there is no log.
-    ``decide`` makes the same decision as ``gate check``. ``forms`` reports which scenarios a branch has. ``decisions`` loads
-    the decisions stored in the history, oldest first.
+    ``decide`` makes the same decision as ``gate check``. ``is_retired`` makes a check of whether a branch no longer has a
+    scenario. ``decisions`` loads the decisions stored in the history, oldest first.
     """
 
     overrides: Callable[[], Overrides] = Overrides
     log: Callable[[], bytes | None] = lambda: None
-    decide: Callable[[HistoryReader, Policy, Subject, int, Overrides], Decision] = evaluate_gate
-    forms: Callable[[], ScenarioSources] = lambda: ScenarioSources(lambda _: None)
+    decide: Callable[[HistoryReader, Policy, Subject, int, Overrides], Decision] = _decide_without_git
+    is_retired: Callable[[HistoryReader], Callable[[str, str], bool]] = lambda _reader: lambda _scenario, _branch: False
     decisions: Callable[[], tuple[Decision, ...]] = tuple
 
 

@@ -302,6 +302,7 @@ class _PostRunPipeline:
         """Return the release gate's decision on the build of a simulated nightly run, at the current simulated time."""
         from meshkit_chaos.gate.candidate_build_matching import Subject  # noqa: PLC0415  # start-up time
         from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.gate.sources import Sources  # noqa: PLC0415  # start-up time
 
         subject, now = Subject(pairs=night.subject), self._clock.wall_ns()
-        return evaluate_gate(self._history, self._policy, subject, now, self._repository.load_overrides())
+        return evaluate_gate(Sources(self._history, self._policy, subject, now=now), self._repository.load_overrides())

@@ -216,7 +216,6 @@ class TargetOrderFields(TypedDict):
     environment_id: str
     environment_folder: str
     collect_logs: NotRequired[CollectLogs]
-    check_deployed: NotRequired[Callable[[], None] | None]
     redactor: NotRequired[Redactor]
     leases: NotRequired[tuple[int, ...]]
     follow_up: NotRequired[FollowUpCommand]
@@ -232,8 +231,6 @@ class DeployedRunTarget:
     """An executor of scenario runs that deploys a new environment for each run and removes it afterwards.
 
     ``deploy_error`` is the reason why nothing can be deployed. Each run is then recorded with that reason and not started.
-    ``check_sources`` may raise CannotRun to reject one run. It is called before the deployment, and again once the members have
-    their files.
     """
 
     def __init__(
@@ -250,7 +247,6 @@ class DeployedRunTarget:
         self.capabilities = capabilities_of(description)
         self._variables = variables
         self._observers = observers
-        self.check_sources: Callable[[], None] | None = None
         self._deploy_error = deploy_error
         self._find_release = find_release
         self._with_release: EnvironmentDescription | CannotRun | None = None
@@ -281,8 +277,6 @@ class DeployedRunTarget:
             driver.require_deployable(self.description)
             self._support_checked = True
         require_supported_faults(plan)
-        if self.check_sources is not None:
-            self.check_sources()
         work = partial(self._deploy_and_run, self._description_for(plan), plan, run, state := run_state_folder(run.run))
         try:
             self._observers.run_in_process(work, run)
@@ -318,7 +312,6 @@ class DeployedRunTarget:
             environment_id=self.description.name,
             environment_folder=str(state),
             collect_logs=lambda: driver.collect_logs(environment, run.folder / LOGS),
-            check_deployed=self.check_sources,
             redactor=prepare_redactor(environment, plan, state, known=self.redactor),
         )
         asyncio.run(run_and_close(run_request, clock))

@@ -9,11 +9,10 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.ci_run_url import ci_run_url, is_ci_job
+from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.campaign.invocation_event_log import LOG
 from meshkit_chaos.campaign.scenario_loop import DEFAULT_RESULTS, Campaign, CampaignListener, run_campaign
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
@@ -22,16 +21,6 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.shared_template_variables import merged_vars
 from meshkit_chaos.errors import CannotRun, ChaosError, DocumentError, EnvironmentDirty, JournalUnwritable, UsageError
-from meshkit_chaos.execution.checkout_mismatch import (
-    find_checkouts_under_binaries,
-    find_edited_sources,
-    find_edited_tests,
-    find_old_commit,
-    find_other_checkout,
-    has_uncommitted_sources,
-    warn_about_edits,
-)
-from meshkit_chaos.execution.edited_settings import find_edited_environment_files, warn_about_settings
 from meshkit_chaos.execution.environment_lease_holder import HeldLease
 from meshkit_chaos.execution.environment_per_run import (
     DeployedRunTarget,
@@ -42,13 +31,11 @@ from meshkit_chaos.execution.environment_per_run import (
     hide_secrets,
 )
 from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
-from meshkit_chaos.execution.outdated_deployment import as_in_this_checkout, has_known_copies, mark_if_outdated
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget, attach_environment
 from meshkit_chaos.execution.report_file_writer import ReportedResults, report_results
 from meshkit_chaos.execution.run_progress_output import live_progress
+from meshkit_chaos.execution.tested_commit import identify_tested_files
 from meshkit_chaos.exit_status import note_results_directory
-from meshkit_chaos.gate.commit_name_resolution import tree_hash
-from meshkit_chaos.gate.system_inputs import named_files_digest
 from meshkit_chaos.git import directory_in_repository
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
@@ -132,6 +119,10 @@ class RunOptions:
     moment: Duration | None = None
     control: bool = False
     subject: dict[str, str] = field(default_factory=dict)
+    deployed: bool | None = None
+    """True if the user states that the system is the labelled commit's, and false if a CI job merely detected the label."""
+    supplied: tuple[str, ...] = ()
+    """The files of the test that ``--build`` took from the protected branch."""
     out: Path | None = None
 
 
@@ -175,7 +166,15 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                 recorded = replace(target, variables=redactor.variables(target.variables))
                 signals = until_reported.enter_context(latch_signals())
                 shard = (f"shard:{options.shard}",) if options.shard else ()
-                commit = options.subject.get("commit", "")
+                tested, find_edits = identify_tested_files(
+                    run_target,
+                    scenarios.scenarios,
+                    scenarios.path,
+                    commit=options.subject.get("commit", ""),
+                    built=target.built,
+                    deployed=options.deployed,
+                    supplied=options.supplied,
+                )
                 campaign = replace(
                     new_campaign(
                         run_target,
@@ -192,6 +191,8 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     built_from=portable_path(run_target.description.path) if target.built else "",
                     ci_run=ci_run_url(os.environ),
                     environment_file=portable_path(run_target.description.path),
+                    tested=tested,
+                    find_edits=find_edits,
                     control=options.control,
                     deploys=isinstance(run_target, DeployedRunTarget),
                     retries=options.retries,
@@ -201,7 +202,7 @@ def run_scenarios(target: TargetOptions, options: RunOptions) -> Iterator[Report
                     moment=options.moment,
                     stop_reason=signals.stop_reason,
                 )
-                execute_campaign(_with_checkout_state(campaign, run_target, commit, built=target.built))
+                execute_campaign(campaign)
         yield report_results(campaign.out, secrets=run_target.redactor.declared)
 
 
@@ -213,45 +214,6 @@ def _read_known_failures(scenario: str) -> Collection[str]:
         return read_policy(find_project(Path()).policy_file, None).known_failures_of(scenario).keys()
     except ChaosError:
         return ()
-
-
-def _with_checkout_state(campaign: Campaign, run_target: RunTarget, commit: str, *, built: Path | None) -> Campaign:
-    """Record how the checkout differs from the commit in a campaign's label, and watch it for later changes."""
-    if not (tree := tree_hash(commit, Path())):
-        return campaign
-    environment = as_in_this_checkout(run_target) if isinstance(run_target, PersistentRunTarget) else run_target.description
-    checkout = find_other_checkout(environment, commit, built)
-    checked_out_tree = tree_hash("HEAD", Path()) if checkout else tree
-    with_settings = not is_ci_job(os.environ)
-    with_binaries = not (isinstance(run_target, PersistentRunTarget) and has_known_copies(run_target))
-    find_edits = partial(find_edited_sources, environment, checked_out_tree, with_binaries=with_binaries)
-    changed = find_edits(with_settings=with_settings)
-    edited = find_edits() if changed and with_settings else changed
-    environment_files = find_edited_environment_files(environment, checked_out_tree) if with_settings else ()
-    campaign = replace(
-        campaign,
-        tree=tree,
-        environment_file=portable_path(environment.path),
-        named_files=named_files_digest(environment, commit),
-        checkout=checkout,
-        old_commit=run_target.origin.old_commit
-        if isinstance(run_target, PersistentRunTarget)
-        else find_old_commit(environment),
-        scenario_checkouts=find_checkouts_under_binaries(environment, campaign.scenarios, tree),
-        uncommitted=not checkout and has_uncommitted_sources(environment, commit, with_binaries=with_binaries),
-        edited=warn_about_edits(edited),
-        edited_settings=warn_about_settings(tuple(sorted({*changed, *environment_files} - {*edited}))),
-        edited_tests=find_edited_tests(campaign, checked_out_tree) if with_settings else (),
-    )
-    if isinstance(run_target, PersistentRunTarget):
-        return mark_if_outdated(campaign, run_target)
-    if edited or not isinstance(run_target, DeployedRunTarget):
-        return campaign
-    from meshkit_chaos.execution.checkout_watch import CheckoutWatch  # noqa: PLC0415  # start-up time
-
-    watch = CheckoutWatch(environment, checked_out_tree, with_settings=with_settings and not changed)
-    run_target.check_sources = watch.require_unchanged
-    return replace(campaign, find_edits=watch.find_edits_during_run)
 
 
 def new_campaign(

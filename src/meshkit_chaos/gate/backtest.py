@@ -2,27 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable
-from pathlib import Path
+from collections.abc import Hashable, Iterable
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
+from meshkit_chaos.gate.build_branch import find_default_ref
 from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.commit_name_resolution import full_hash
 from meshkit_chaos.gate.decision_data_model import BLOCKED, Decision
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-from meshkit_chaos.gate.release_check_workflow import locate_build
+from meshkit_chaos.gate.sources import Sources, open_sources
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, ResultQuery
 from meshkit_chaos.history.in_memory import HistoryAsOf
 from meshkit_chaos.history.result_grouping_by_cluster import build_labels, cluster_of, is_same_fanout
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.text_formatting import format_count
-
-LocateBuild = Callable[[Subject], Iterable[tuple[Subject, ScenarioSources | None]]]
-"""Yields a build with its details from git, once for each source of scenario definitions that may apply to it."""
 
 
 class ReplayedDecision(Struct, frozen=True, kw_only=True):
@@ -63,40 +58,32 @@ class Backtest(Struct, frozen=True, kw_only=True):
         return summary + why + skipped
 
 
-def run_backtest(
-    reader: HistoryReader, policy: Policy, *, since: int | None, before: int | None, locate: LocateBuild | None = None
-) -> Backtest:
-    """Compute what a gate policy would have decided after each past pipeline in a time range, without overrides.
+def run_backtest(reader: HistoryReader, policy: Policy, *, since: int | None, history: History | None = None) -> Backtest:
+    """Compute what a gate policy would have decided after each past pipeline since a time, without overrides.
 
-    A build counts as blocked only if it is blocked with all the scenario definitions that ``locate`` yields.
+    With the ``history`` behind the reader, git is used too. A build then counts as blocked only if it is blocked both with its
+    own scenarios and with today's, because the default branch has scenarios that did not exist then.
     """
+    refs = dict.fromkeys((None, find_default_ref(policy)))
     replayed, unknown = [], 0
-    for pipeline in reversed(_group_into_pipelines(reader, policy, reader.invocations(since=since, before=before))):
+    for pipeline in reversed(_group_into_pipelines(reader, policy, reader.invocations(since=since))):
         last = pipeline.last
         subject = Subject(pairs=last.subject, digests=tuple(sorted(set[str]().union(*pipeline.digests.values()))))
+        subject = structs.replace(subject, digests=()) if policy.match == "commit" else subject
         if not subject.known(policy.match):
             unknown += 1
             continue
         # Results carry the start time of their invocation, so all of them are visible one nanosecond later.
         now = last.at + 1
+        past = HistoryAsOf(reader, now)
+        in_git = (open_sources(history, past, policy, subject, now=now, ref=ref) for ref in refs if history)
         decisions = (
-            evaluate_gate(HistoryAsOf(reader, now), policy, build, now, Overrides(), sources=sources)
-            for build, sources in (locate(subject) if locate else [(subject, None)])
+            evaluate_gate(one, Overrides()) for one in (in_git if history else [Sources(past, policy, subject, now=now)])
         )
         first = next(decisions)
         decision = first if first.open else next((one for one in decisions if one.open), first)
         replayed.append(ReplayedDecision(invocation=last.invocation, at=last.at, subject=last.subject, decision=decision))
     return Backtest(replayed=tuple(replayed), unknown=unknown)
-
-
-def build_locator(history: History, policy: Policy) -> LocateBuild:
-    """Return a lookup of a past build's own scenarios in git, and then of those on the default branch today.
-
-    Neither is enough alone. The default branch has scenarios that did not exist then, and the build lacks later renames.
-    """
-    refs = (f"{remote}{branch}" for remote in ("origin/", "") for branch in policy.default_branches)
-    trunk = next((ref for ref in refs if full_hash(ref, Path(policy.folder))), None)
-    return lambda subject: (locate_build(history, policy, ref, subject) for ref in dict.fromkeys((None, trunk)))
 
 
 class _Pipeline(Struct):

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.gate.candidate_build_matching import MIN_HASH_LENGTH, Subject
+from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.git import git_output
+from meshkit_chaos.history.timeline import MIN_HASH_LENGTH
 
 _HASH = re.compile(rf"[0-9a-fA-F]{{{MIN_HASH_LENGTH},}}")
 _TAGS = "refs/tags/"
@@ -23,13 +24,6 @@ def full_hash(name: str, folder: Path) -> str:
     """Return the hash of the commit that a ref or short hash names, or an empty string if git does not know it."""
     return (
         git_output(folder, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{commit}}") if name.strip() else ""
-    )
-
-
-def tree_hash(name: str, folder: Path) -> str:
-    """Return the hash of a commit's files, or an empty string if git does not know the commit. ``name`` may be such a hash."""
-    return (
-        git_output(folder, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{name}^{{tree}}") if name.strip() else ""
     )
 
 
@@ -67,7 +61,7 @@ def _resolve_tag(name: str, folder: Path) -> str:
 
 
 def with_git_details(subject: Subject, folder: Path) -> Subject:
-    """Return the build under test with its commit's full hash, date, ancestors and current names filled in from git."""
+    """Return the build under test with its commit's full hash, date and current names filled in from git."""
     given = subject.commit.strip()
     if not (commit_hash := full_hash(given, folder)):
         return subject
@@ -75,16 +69,12 @@ def with_git_details(subject: Subject, folder: Path) -> Subject:
     objects = git_output(folder, "for-each-ref", "--format=%(objectname)", "--points-at", commit_hash, _TAGS).split()
     names = (name for name in (given, *tags, *objects) if not _abbreviates(name, commit_hash))
     ambiguous = (commit_hash[:length] for length in range(_SHORTEST_HASH, MIN_HASH_LENGTH))
-    ancestors = tuple(git_output(folder, "rev-list", "--first-parent", f"--max-count={_MAX_ANCESTORS}", commit_hash).split())
     return structs.replace(
         subject,
         pairs=subject.pairs if _abbreviates(given, commit_hash) else subject.pairs | {"commit": commit_hash},
-        aliases=(commit_hash,),
+        full_hash=commit_hash,
         movable=tuple(dict.fromkeys((*names, *ambiguous))),
         committed=_ordered_commit_date(commit_hash, folder),
-        ancestors=ancestors,
-        merged=_find_merged_commits(ancestors, folder),
-        shallow=is_shallow(folder),
     )
 
 
@@ -92,20 +82,6 @@ def _ordered_commit_date(commit: str, folder: Path) -> int:
     """Return a commit's date in ns, plus 1 ns for each ancestor from the same second, which orders rebased commits."""
     date = commit_date(commit, folder)
     return date + int(git_output(folder, "rev-list", "--count", f"--max-age={date // 10**9}", f"{commit}^@") or 0)
-
-
-def _find_merged_commits(ancestors: Sequence[str], folder: Path) -> dict[str, int]:
-    """Map the commits that were merged into a first-parent line to the index of the merge commit."""
-    log = git_output(folder, "rev-list", "--parents", f"--max-count={_MAX_ANCESTORS}", *ancestors[:1])
-    parents = {commit: own_parents for commit, *own_parents in map(str.split, log.splitlines())}
-    line, merged = set(ancestors), dict[str, int]()
-    for index, commit in reversed(list(enumerate(ancestors))):
-        pending = parents.get(commit, [])[1:]
-        while pending:
-            if (one := pending.pop()) not in line and one not in merged:
-                merged[one] = index
-                pending += parents.get(one, [])
-    return merged
 
 
 def build_ancestry_check(folder: Path) -> Callable[[str, str], bool]:

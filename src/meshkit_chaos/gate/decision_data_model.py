@@ -57,6 +57,16 @@ RejectionCode = Literal[
     "beyond",
 ]
 OPEN, BLOCKED, UNPROVEN = 0, 1, 2
+RULES: Final = {
+    1: "the gate decides about one build, from the project's whole history",
+    2: "the protected branch says what is required",
+    3: "each required scenario needs a fresh pass of this build in each required environment",
+    4: "a missing or undecided result is not a pass",
+    5: "a failure stays with its build",
+    6: "after a failure with `spread`, later builds need 11 passes in a row",
+    9: "the policy has turned on this further check",
+}
+"""The short form of each rule that can close the gate."""
 
 
 class Sighting(Struct, frozen=True, kw_only=True):
@@ -101,7 +111,7 @@ class Item(Struct, frozen=True, kw_only=True):
     ``first_bad`` and ``last_good`` refer to the scenario in its environment class, on the branch of the newest result, if it
     passed there. ``remedy``: how to satisfy the check. ``simulated``: the item is based on a simulated environment.
     ``commands``: the commands contained in ``remedy``. ``eased``: the ways in which the build's scenario is less strict than on
-    the protected branch.
+    the protected branch. ``rule``: the number of the gate rule that the item does not meet, or 0.
     """
 
     requirement: str
@@ -123,6 +133,7 @@ class Item(Struct, frozen=True, kw_only=True):
     simulated: bool = False
     eased: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
+    rule: int = 0
 
     @property
     def blocks(self) -> bool:

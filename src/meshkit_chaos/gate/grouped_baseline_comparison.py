@@ -18,10 +18,9 @@ from meshkit_chaos.gate.decision_data_model import Comparison
 from meshkit_chaos.gate.exact_statistics import fisher_min_p_value
 from meshkit_chaos.gate.policy_data_model import MAX_BASELINE_RUNS, Regression
 from meshkit_chaos.gate.release_comparison import candidate_sample, compare_with_releases, find_objective, group_releases
-from meshkit_chaos.gate.required_scenario_pass_rules import RequiredScenario
+from meshkit_chaos.gate.scenario_definition_types import Place
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.injection_window_grouping import distinct_windows, filter_by_window
-from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.slo import Ratio
 from meshkit_chaos.text_formatting import format_count, format_duration
 
@@ -72,6 +71,18 @@ def _can_detect_regression(level: float, old_runs: int, new_runs: int, rules: Re
     return failures or 1 / comb(old_runs + new_runs, new_runs) <= level
 
 
+class ComparedBuild(Struct, frozen=True, kw_only=True):
+    """A build's results of one scenario, newest first.
+
+    ``places`` has, for each required cluster or environment, the invocations of any build that ran there. ``accepted`` are the
+    objectives whose failures an override accepts.
+    """
+
+    own: Sequence[PastScenario]
+    places: dict[Place, frozenset[str]]
+    accepted: frozenset[str]
+
+
 class ComparedObjective(Struct, frozen=True, kw_only=True):
     """The statistical comparisons of one objective between the build under test and earlier releases.
 
@@ -85,7 +96,7 @@ class ComparedObjective(Struct, frozen=True, kw_only=True):
 
 
 def compare_objective(
-    case: RequiredScenario, objective: str, earlier: Sequence[PastScenario], rules: Regression
+    case: ComparedBuild, objective: str, earlier: Sequence[PastScenario], rules: Regression
 ) -> ComparedObjective:
     """Compare one objective of the build with earlier releases, per environment class and per cluster.
 
@@ -117,12 +128,12 @@ def compare_objective(
     pooled = []
     for name in separate:
         new = _filter_by_class(places[name], places[name][0].environment_class)
-        where = f"cluster {name}: " if case.requirement.clusters else f"{name}: "
+        where = f"{name}: "
         compare = partial(_compare_by_window, case, objective, new=new, earlier=past.get(name, ()), prefix=where)
         own = compare(rules=_split_false_alarms(rules, methods * len(separate)))
         alone += own
         if _all_underpowered(own):
-            pooled.append(name)
+            pooled.append(name.cluster or name.path)
             if any(one.worse for one in compare(rules=rules)):  # it would be a regression if this were the only place
                 shortfalls.append(_find_shortfall(own, new, rules, f"{where}the runs look worse, but "))
     ranked = sorted(alone, key=lambda one: one.p)
@@ -130,22 +141,21 @@ def compare_objective(
     return ComparedObjective(comparisons=tuple(found), shortfalls=tuple(shortfalls), pooled=tuple(pooled))
 
 
-def _group_by_place(case: RequiredScenario, results: Sequence[PastScenario]) -> dict[str, list[PastScenario]]:
-    """Group results by required cluster, or else by listed environment. Other results are left out."""
-    place_of: Callable[[PastScenario], str] = cluster_of if case.requirement.clusters else case.environment_of
-    names = case.requirement.clusters or [one.path for one in case.listed]
-    return {name: group for name in names if (group := [one for one in results if place_of(one) == name])}
+def _group_by_place(case: ComparedBuild, results: Sequence[PastScenario]) -> dict[Place, list[PastScenario]]:
+    """Group results by required place. Other results are left out."""
+    groups = {place: [one for one in results if one.invocation in ran] for place, ran in case.places.items()}
+    return {place: group for place, group in groups.items() if group}
 
 
-def _find_separate_places(case: RequiredScenario) -> list[str]:
+def _find_separate_places(case: ComparedBuild) -> list[Place]:
     """Return the places that are also compared on their own: all clusters, and the environments that share a class."""
-    classes = {name: results[0].environment_class for name, results in _group_by_place(case, case.own).items()}
+    classes = {place: results[0].environment_class for place, results in _group_by_place(case, case.own).items()}
     counts = Counter(classes.values())
-    return [name for name, one in classes.items() if case.requirement.clusters or counts[one] > 1]
+    return [place for place, one in classes.items() if place.cluster or counts[one] > 1]
 
 
 def _compare_by_window(
-    case: RequiredScenario,
+    case: ComparedBuild,
     objective: str,
     *,
     new: Sequence[PastScenario],
@@ -163,7 +173,7 @@ def _compare_by_window(
 
     def compare(window: int, parts: int) -> tuple[Comparison, ...]:
         """Compare the runs of one window, as one of ``parts`` tests."""
-        sample = candidate_sample(filter_by_window(new, window), objective, failures_accepted=objective in case.waivers)
+        sample = candidate_sample(filter_by_window(new, window), objective, failures_accepted=objective in case.accepted)
         before = group_releases(filter_by_window(old, window), rules.baseline)
         return compare_with_releases(objective, new=sample, earlier=before, rules=_split_false_alarms(rules, parts))
 

@@ -1,54 +1,23 @@
-"""The policy's ``known_failures``: a view of the history in which those objectives cannot fail.
-
-Every check of the gate reads results through this view, so none of them needs to know about the key.
-"""
+"""The policy's ``known_failures``: a result as it would be if those objectives could not fail."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
-from dataclasses import dataclass
+from collections.abc import Collection
 
 from msgspec import structs
 
-from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.required_scenario_pass_rules import was_cut_short
-from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastObjective, PastRun, PastScenario, ResultQuery
+from meshkit_chaos.gate.required_limits import was_cut_short
+from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_verdict
 
 
-@dataclass(frozen=True, slots=True)
-class HistoryWithoutKnownFailures:
-    """A reader that applies ``without_known_failures`` to every result."""
-
-    reader: HistoryReader
-    policy: Policy
-
-    def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
-        if query.verdicts == ("fail",):  # known failures would displace the real ones
-            query = structs.replace(query, newest=None)
-        return self._apply(self.reader.results(query), query.verdicts)
-
-    def known(self) -> tuple[PastScenario, ...]:
-        return self.reader.known()
-
-    def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
-        return self.reader.invocations(since=since, before=before)
-
-    def pruned_failures(self) -> tuple[PastScenario, ...]:
-        return self._apply(self.reader.pruned_failures(), ("fail",))
-
-    def _apply(self, results: Iterable[PastScenario], verdicts: tuple[VerdictName, ...]) -> tuple[PastScenario, ...]:
-        changed = (without_known_failures(one, self.policy) for one in results)
-        return tuple(one for one in changed if not verdicts or one.verdict in verdicts)
-
-
-def without_known_failures(result: PastScenario, policy: Policy) -> PastScenario:
+def without_known_failures(result: PastScenario, names: Collection[str]) -> PastScenario:
     """Return the result that the scenario would have had if it had met the objectives that are known to fail.
 
     An objective also carries the verdict of the run's other checks, such as that no member died, and it keeps that part. If
     the index does not have those checks, the result stays as it is.
     """
-    known = policy.known_failures_of(result.scenario).keys() & result.objectives.keys()
+    known = result.objectives.keys() & names
     if not known or not result.runs or any(run.details is None for run in result.runs):
         return result
     runs = tuple(_meet_objectives(run, known) for run in result.runs)

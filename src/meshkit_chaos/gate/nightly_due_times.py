@@ -11,10 +11,13 @@ from cronsim import CronSim
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.policy_data_model import Nightly
+from meshkit_chaos.slo import Duration
 
 if TYPE_CHECKING:
     from meshkit_chaos.history.data_model import PastInvocation
 
+CLOCK_TOLERANCE: Final = Duration.parse("5m")
+"""The largest expected difference between the clocks of a scheduler and a runner."""
 _UTC_NAMES: Final = frozenset({"UTC", "Etc/UTC", "Zulu", "Etc/Zulu", "Universal", "UCT", "Etc/UCT", "Etc/Universal"})
 _COMMON_ZONES: Final = ("Europe/London", "America/New_York", "Asia/Tokyo")
 """Zones that every time zone database contains."""

@@ -23,13 +23,11 @@ from meshkit_chaos.gate.override_data_model import (
     is_too_broad,
 )
 from meshkit_chaos.gate.override_renewals import SECOND_APPROVER_FROM
-from meshkit_chaos.gate.policy_data_model import FailureLimit
 from meshkit_chaos.gate.release_comparison import find_objective
-from meshkit_chaos.gate.required_scenario_pass_rules import completed_cleanly, has_late_measurement
-from meshkit_chaos.gate.scenario_strictness import RelaxedScenario
+from meshkit_chaos.gate.required_limits import completed_cleanly, has_late_measurement
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
-from meshkit_chaos.text_formatting import format_duration, format_list
+from meshkit_chaos.text_formatting import format_list
 
 REVOKED_PREFIX = "it was revoked by "
 _ACCEPTABLE_VERDICTS = ("fail", "inconclusive")
@@ -57,9 +55,12 @@ def check_override(
 
 def _check_source(entry: Override, file: Overrides, subject: Subject) -> OverrideRejection | None:
     """Reject a gate override that was read from the commit under test, an unprotected branch or an incomplete clone."""
-    if not subject.inferred and _is_commit_under_test(file.commit.strip().lower(), subject):
-        other = "" if subject.matches_labels(entry.subject) else f"it is for {_format_labels(entry.subject)}, and "
-        return OverrideRejection("tested-commit", f"{other}it was read from the commit under test, {file.commit}")
+    if (
+        not subject.inferred
+        and _is_commit_under_test(file.commit.strip().lower(), subject)
+        and subject.matches_labels(entry.subject)
+    ):
+        return OverrideRejection("tested-commit", f"it was read from the commit under test, {file.commit}")
     if file.instead or not file.is_approved(entry):
         where = file.instead or "an unreviewed commit"
         hint = "merge it into a protected branch, or add your branch to the policy's `branches`"
@@ -76,7 +77,7 @@ def _check_source(entry: Override, file: Overrides, subject: Subject) -> Overrid
 
 def _is_commit_under_test(commit: str, subject: Subject) -> bool:
     """Return whether a commit is the one under test, which a release may name by a tag or a hash of any length."""
-    names = (name.strip().lower() for name in (subject.commit, *subject.aliases))
+    names = (name.strip().lower() for name in (subject.commit, subject.full_hash))
     return any(name and commit and (commit.startswith(name) or name.startswith(commit)) for name in names)
 
 
@@ -99,16 +100,16 @@ def _check_applicability(
     entry: Override, subject: Subject, *, now: int, checked: Mapping[str, SignatureCheck]
 ) -> OverrideRejection | None:
     """Reject an override that is not valid at this time, is for another build, or has a bad signature."""
-    if entry.created > now:
-        return OverrideRejection("not-yet", f"it was created at {format_iso(entry.created)}, which is in the future")
-    if entry.expires <= now:
-        return OverrideRejection("expired", f"it expired at {format_iso(entry.expires)}")
     if not subject.matches_labels(entry.subject):
         but_for_cluster = subject.matches_labels({key: value for key, value in entry.subject.items() if key != "cluster"})
         hint = "; remove `cluster` to apply the override to the whole release" if but_for_cluster else ""
         if entry.subject.get("commit") in subject.movable:
             hint = "; that name can move to another commit, so write the override again with the commit's hash"
         return OverrideRejection("other-subject", f"it is for {_format_labels(entry.subject)}{hint}")
+    if entry.created > now:
+        return OverrideRejection("not-yet", f"it was created at {format_iso(entry.created)}, which is in the future")
+    if entry.expires <= now:
+        return OverrideRejection("expired", f"it expired at {format_iso(entry.expires)}")
     problem = checked[entry.id].problem if entry.id in checked else ""
     return OverrideRejection("bad-signature", problem) if problem else None
 
@@ -174,21 +175,6 @@ def find_runs_to_accept(results: Iterable[PastScenario], objective: str) -> list
     return found
 
 
-def check_raised_limit(
-    entry: Override, results: Iterable[PastScenario], relaxed: RelaxedScenario | None
-) -> OverrideRejection | None:
-    """Reject an override if the build raised the objective's time limit and a run took longer than the override accepts.
-
-    With a raised limit, the accepted time also bounds the runs that passed.
-    """
-    if entry.accept.within is None or relaxed is None or all(one.objective != entry.objective for one in relaxed.easings):
-        return None
-    if (took := max(one.took for one in relaxed.easings if one.objective == entry.objective)) > entry.accept.within.ns:
-        return OverrideRejection("beyond", f"it accepts {entry.accept.within}, but a run took up to {format_duration(took)}")
-    seen = (find_objective(run, entry.objective) for result in results for run in result.runs)
-    return _check_accepted_time(entry, (one for one in seen if one is not None and one.hi is not None))
-
-
 def covers_passing_times(entry: Override, results: Iterable[PastScenario]) -> bool:
     """Return whether the recovery time of every passing run is within the time that a gate override accepts.
 
@@ -198,14 +184,6 @@ def covers_passing_times(entry: Override, results: Iterable[PastScenario]) -> bo
     timed = [one for one in seen if one is not None and one.verdict == "pass" and one.lo is not None]
     limit = entry.accept.within
     return limit is not None and bool(timed) and all(one.hi is not None and one.hi <= limit.ns for one in timed)
-
-
-def accepts_failed_nights(entry: Override, failed: Sequence[PastScenario], limit: FailureLimit | None) -> bool:
-    """Return whether a gate override accepts an objective's failed nightly runs, which exceed the policy's ``limit``."""
-    most = entry.accept.failing_nights or entry.accept.failing_runs
-    if limit is None or most is None or not limit.at_most < len(failed) <= most:
-        return False
-    return any(one.objectives.get(entry.objective) == "fail" for one in failed)
 
 
 def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> OverrideRejection | None:

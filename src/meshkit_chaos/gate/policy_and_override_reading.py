@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
-from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.git import git_output
 from meshkit_chaos.history.project_identity_and_namespaces import Project, area_of
 from meshkit_chaos.input_files import OVERRIDES, build_document_error, read_document
-from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import find_project_of_policy
 
 if TYPE_CHECKING:
@@ -22,15 +18,8 @@ if TYPE_CHECKING:
     from meshkit_chaos.gate.override_data_model import Overrides
     from meshkit_chaos.gate.override_renewals import OverridesSnapshot
     from meshkit_chaos.gate.policy_data_model import Policy
-    from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
-    from meshkit_chaos.history.result_import_and_storage import History
-    from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
 _MINIMAL_POLICY: Final = '{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}'
-
-
-_RECENT_COMMITS = 30
-"""How many of the newest tested commits are looked up to determine whether builds come from this repository."""
 
 
 def read_policy(file: Path, ref: str | None) -> Policy:
@@ -40,8 +29,8 @@ def read_policy(file: Path, ref: str | None) -> Policy:
     """
     from msgspec import structs  # noqa: PLC0415  # start-up time
 
+    from meshkit_chaos.gate.build_branch import find_policy_branch  # noqa: PLC0415  # starts git
     from meshkit_chaos.gate.policy_loader import load_policy  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.trusted_scenario_commit import find_policy_branch  # noqa: PLC0415  # starts git
 
     if ref is None and not _may_exist(file):
         raise UsageError(
@@ -163,76 +152,6 @@ def with_renewal_counts(
         found = (parse_overrides(data, path=str(path)).value for data in earlier_versions(commit, path))
         histories.append([snapshot_overrides(version) for version in found if version is not None])
     return with_renewals(overrides, *histories, used=past, protects=is_protected)
-
-
-def build_scenario_sources(
-    history: History | ReadOnlyHistory, policy: Policy | None, ref: str | None, *, commit: str = "", given_commit: str = ""
-) -> ScenarioSources:
-    """Return the lookups for scenario definitions, both as they were run and as they are in git.
-
-    ``commit`` is the full hash of the build if git knows it, and ``stated`` is the commit as the user gave it. Without a
-    ``ref``, the build's own commit determines which scenarios are required, and the history determines their objectives.
-    """
-    from meshkit_chaos.gate.binary_sources import committed_digest  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.git_scenario_loader import GitScenarios  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.recorded_run_details import load_findings, reevaluate_records  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.squash_detection import find_squash  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.system_inputs import named_files_digest  # noqa: PLC0415  # starts git
-    from meshkit_chaos.gate.trusted_scenario_commit import unfetched_commit  # noqa: PLC0415  # starts git
-    from meshkit_chaos.history.recorded_scenarios import load_recorded_scenarios  # noqa: PLC0415  # start-up time
-
-    as_run = partial(load_recorded_scenarios, history, history.store)
-    findings = partial(load_findings, history, history.store)
-    if policy is None or not (ref or commit):
-        return ScenarioSources(as_run, findings=findings)
-    if commit and not git_output(Path(policy.folder), "cat-file", "-t", commit):  # the policy is outside the build's repository
-        if ref is None:
-            policy = policy.with_location(folder=".", own_branch=policy.own_branch)
-        else:
-            logger.warning(
-                "warning: the policy is in another repository, so the gate does not read this repository's scenario files; "
-                "name each required scenario in the policy"
-            )
-    unfetched = None
-    if ref and given_commit and not commit:
-        tested = dict.fromkeys(invocation.subject.get("commit", "") for invocation in history.invocations())
-        unfetched = unfetched_commit(given_commit, ref, Path(policy.folder), tested=list(tested)[:_RECENT_COMMITS])
-    in_git = GitScenarios(policy, ref or commit, commit=commit, unfetched=unfetched)
-    of_build = ScenarioSources(
-        lambda invocation: in_git.paths.resolve(as_run(invocation)),
-        files=lambda _: in_git.files(""),
-        environments=lambda _: in_git.project_environments(""),
-        directory=in_git.paths.directory,
-        later_commits=in_git.later_commits,
-        earlier_releases=in_git.earlier_releases,
-        commit_dates=in_git.commit_dates,
-        path_in_build=in_git.path_in_build,
-        in_build=in_git.build_has_file,
-        changed_files=in_git.changed_files,
-        committed_digest=cache(committed_digest),
-        named_environments=in_git.named_environments,
-        own_environment=in_git.own_environment,
-        versions=in_git.environment_versions,
-        text_in_build=cache(in_git.script_in_build),
-        named_files=named_files_digest,
-        environment_changes=in_git.environment_changes,
-        with_env_option=in_git.with_env_option,
-        deleted=in_git.find_deleted,
-        findings=findings,
-        find_squash=lambda failed, build, later: find_squash(failed, build, Path(), with_later_commits=later),
-    )
-    if ref is None:
-        return of_build
-    return replace(
-        of_build,
-        committed=in_git.find_committed,
-        reevaluated=partial(reevaluate_records, history, history.store),
-        environments=in_git.project_environments,
-        holds=in_git.branch_has_scenario,
-        files=in_git.files,
-        later_labels=in_git.later_labels,
-    )
 
 
 def read_decision_file(file: Path, project: Project) -> Decision:

@@ -9,6 +9,7 @@ from typing import Final, Literal
 
 from msgspec import Struct, structs
 
+from meshkit_chaos.gate.scenario_definition_types import Place
 from meshkit_chaos.slo import Duration, Ratio
 
 Mode = Literal["shadow", "blocking"]
@@ -137,47 +138,12 @@ class KnownFailure(Struct, frozen=True, kw_only=True):
     reason: str
 
 
-class ListedEnvironment(Struct, frozen=True, kw_only=True):
-    """An environment or cluster of the project file. ``path`` is empty if a cluster uses a running environment.
-
-    ``classes``: the file's ``class`` in the commit that sets the build's limits, and on the policy's branch. Empty if git does
-    not have the file.
-    """
-
-    path: str
-    cluster: str = ""
-    classes: tuple[str, ...] = ()
-    simulated: bool = False
-    builds: bool = False
-    """Whether the file has a build command on the policy's branch."""
-
-    @property
-    def label(self) -> str:
-        """The name of the entry in messages."""
-        return f"cluster {self.cluster}" if self.cluster else self.path
-
-
 class ProjectEnvironments(Struct, frozen=True, kw_only=True):
-    """The environments in which the scenarios of ``scenario_files`` must pass, according to the project ``file``.
-
-    ``removed``: files that the build deleted without a review. ``newer``: entries whose file was created after the build.
-    """
+    """The places in which the scenarios of ``scenario_files`` must pass, according to the project ``file``."""
 
     file: str = ""
     scenario_files: tuple[str, ...] = ()
-    required: tuple[ListedEnvironment, ...] = ()
-    removed: tuple[str, ...] = ()
-    newer: tuple[str, ...] = ()
-
-    @property
-    def paths(self) -> tuple[str, ...]:
-        """The files of the required environments."""
-        return tuple(one.path for one in self.required if one.path)
-
-    def accepted_by(self, requirement: Requirement) -> tuple[ListedEnvironment, ...]:
-        """Return the required environments, except those whose results cannot count for a requirement."""
-        real = (one for one in self.required if requirement.simulated or not one.simulated)
-        return tuple(one for one in real if not one.classes or any(map(requirement.accepts_class, one.classes)))
+    required: tuple[Place, ...] = ()
 
 
 class Policy(Struct, frozen=True, kw_only=True):
@@ -215,7 +181,7 @@ class Policy(Struct, frozen=True, kw_only=True):
         def complete(requirement: Requirement) -> Requirement:
             if requirement.clusters and not requirement.has_project_clusters:
                 return requirement
-            clusters = tuple(one.cluster for one in environments.accepted_by(requirement) if one.cluster)
+            clusters = tuple(one.cluster for one in environments.required if one.cluster)
             return structs.replace(requirement, clusters=clusters, has_project_clusters=bool(clusters))
 
         return structs.replace(self, environments=environments, requirements=tuple(map(complete, self.requirements)))

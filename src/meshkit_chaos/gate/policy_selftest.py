@@ -12,14 +12,14 @@ from typing import Final
 from msgspec import Struct, structs
 
 from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE, gather_evidence
-from meshkit_chaos.gate.nightly_due_times import last_due_time
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE, last_due_time
 from meshkit_chaos.gate.override_data_model import Accepted, Override, Overrides
 from meshkit_chaos.gate.override_renewals import OverridesSnapshot, snapshot_overrides, with_renewals
 from meshkit_chaos.gate.policy_data_model import Policy, Requirement
-from meshkit_chaos.gate.policy_evaluation import decide
 from meshkit_chaos.gate.scenario_selection import select_scenarios
 from meshkit_chaos.gate.selftest_evasion_cases import decide_with_raised_limit, generate_evasions
+from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.gate.synthetic_passing_history import (
     SECOND,
     SYNTHETIC_SUBJECT,
@@ -113,8 +113,7 @@ def _sample_blocking_scenarios(policy: Policy, history: SyntheticHistory) -> tup
 
 def _decide_on(policy: Policy, history: SyntheticHistory, *, now: int, overrides: Overrides | None = None) -> Decision:
     """Return the gate's decision on a synthetic history."""
-    evidence = gather_evidence(history.history(), policy, SYNTHETIC_SUBJECT, now=now)
-    return decide(policy, evidence, subject=SYNTHETIC_SUBJECT, now=now, overrides=overrides)
+    return evaluate_gate(Sources(history.history(), policy, SYNTHETIC_SUBJECT, now=now), overrides or Overrides())
 
 
 def _make_case(situation: str, scenario: str, decision: Decision) -> SelfTestCase:

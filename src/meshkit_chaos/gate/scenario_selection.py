@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from fnmatch import fnmatchcase
 
 from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.policy_data_model import SEVERITIES, Policy, Requirement
-from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 
@@ -20,12 +19,6 @@ def explicit_scenarios(requirement: Requirement) -> tuple[str, ...]:
 def selects_by_filter(requirement: Requirement) -> bool:
     """Return whether a requirement can cover scenarios that it does not name by id."""
     return not requirement.scenarios or any(map(is_glob, requirement.scenarios))
-
-
-def depends_on_names(requirement: Requirement) -> bool:
-    """Return whether renaming or relabelling a scenario can change whether a requirement's filters select it."""
-    globs = {name for name in requirement.scenarios if is_glob(name)}
-    return bool(requirement.tags or requirement.modules or requirement.severity or globs - {"*"})
 
 
 def select_scenarios(
@@ -87,11 +80,6 @@ def is_simulated_result(result: PastScenario) -> bool:
     return bool(flags) and (any(flags) if result.verdict == "pass" else all(flags))
 
 
-def has_verdict(result: PastScenario) -> bool:
-    """Return whether a result failed or may count as a pass, which needs only the objectives that a requirement lists."""
-    return result.verdict in ("pass", "fail") or "pass" in result.objectives.values()
-
-
 def counts_as_exercise(policy: Policy, result: PastScenario) -> bool:
     """Return whether a result shows that the code modules its scenario covers were tested with a fault.
 
@@ -108,10 +96,3 @@ def _class_matches(pattern: str, result: PastScenario) -> list[bool]:
     """Return, for each environment class that a result or its runs name, whether it matches the glob."""
     classes = {result.environment_class, *(run.environment_class for run in result.runs)} - {""}
     return [fnmatchcase(name, pattern) for name in classes]
-
-
-def group_by_file(results: Sequence[PastScenario], variants: Sequence[DefinedScenario]) -> dict[str, tuple[PastScenario, ...]]:
-    """Group results by scenario file. Empty unless several files have the scenario's id."""
-    indexed = [one for one in results if one.runs and one.context.settings] if len(variants) > 1 else []
-    groups = {definition.file: tuple(filter(definition.produced, indexed)) for definition in variants}
-    return {file: group for file, group in groups.items() if group}

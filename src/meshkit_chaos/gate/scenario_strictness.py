@@ -30,52 +30,38 @@ from meshkit_chaos.text_formatting import format_duration
 
 T = TypeVar("T", m.Scenario, EnvironmentDescription)
 
-_LIMITED: Final = ("recovery", "loss")
-"""The measurements for which an objective's ``within`` is an upper limit."""
-
 
 class Relaxation(Struct, frozen=True, kw_only=True):
-    """One way in which a build's version of a scenario is less strict than the required one, such as a raised limit.
+    """One way in which a build's version of a scenario is less strict than the required one.
 
-    ``objective``: the objective whose time limit was raised; empty for any other change. ``limit``: the required limit in ns,
-    or None if the change is not about a time. ``missed``: a run certainly exceeded that limit. ``took``: the longest time
-    of that run in ns, which an override must accept even if the run was invalidated or used other ids.
+    ``objective``: the objective whose time limit was raised; empty for any other change.
     """
 
     sentence: str
     objective: str = ""
-    limit: int | None = None
-    missed: bool = False
-    took: int = 0
-
-
-class RelaxedScenario(Struct, frozen=True, kw_only=True):
-    """The ways in which a build's scenario is less strict. ``than`` describes where the stricter version is."""
-
-    than: str
-    easings: tuple[Relaxation, ...]
-    file: str = ""
-    """The scenario file concerned, if several files have the scenario's id."""
-    clusters: tuple[str, ...] = ()
-    """The clusters whose runs were less strict, and must be repeated."""
 
 
 StrictnessRule = Callable[[Any, Any], str]
 """A function that describes how a value is less strict than the required one, or returns an empty string."""
 
 
+def has_limit(objective: Objective) -> bool:
+    """Return whether an objective's ``within`` is an upper limit."""
+    return objective.type.measures in ("recovery", "loss")
+
+
 def find_relaxations(required: m.Scenario, actual: m.Scenario) -> tuple[Relaxation, ...]:
     """Return every way in which ``actual`` is less strict than ``required``. Empty if it is at least as strict."""
     required, actual = _without_credentials(required, actual)
     found = [
-        Relaxation(sentence=f"{one.id}, within: {change}", objective=one.id, limit=one.within.ns if one.within else None)
+        Relaxation(sentence=f"{one.id}, within: {change}", objective=one.id)
         for one, other in _pair_by_key(required.objectives, actual.objectives, "id")
-        if other is not None and one.type.measures in _LIMITED and (change := _if_increased(one.within, other.within))
+        if other is not None and has_limit(one) and (change := _if_increased(one.within, other.within))
     ]
     windows = (  # for other types, a shorter time can be the easier one
         f"{one.id}, within: {change}"
         for one, other in _pair_by_key(required.objectives, actual.objectives, "id")
-        if other is not None and one.type.measures not in _LIMITED and (change := _any_change(one.within, other.within))
+        if other is not None and not has_limit(one) and (change := _any_change(one.within, other.within))
     )
     rest = (*windows, *_compare_fields(required, actual, ""), *_find_diluted_objectives(required, actual))
     return (*found, *(Relaxation(sentence=change) for change in rest))

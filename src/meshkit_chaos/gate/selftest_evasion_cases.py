@@ -10,10 +10,11 @@ from msgspec import structs
 
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.intermittent_fix_confirmation import REQUIRED_PASSES
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_data_model import Policy, Requirement
-from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario, ScenarioSources
+from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
+from meshkit_chaos.gate.sources import Sources
+from meshkit_chaos.gate.stored_records import Records
 from meshkit_chaos.gate.synthetic_passing_history import SECOND, SYNTHETIC_SUBJECT, SyntheticHistory, with_verdict
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, RecordedScenarios
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
@@ -116,13 +117,14 @@ def _with_relabelled_failure(policy: Policy, history: SyntheticHistory, passed: 
 def decide_with_raised_limit(policy: Policy, history: SyntheticHistory, scenario: str, *, now: int) -> Decision:
     """Return the gate's decision on a build that passed with a 60 s limit, where the protected branch has 5 s."""
     required, ran = _scenario_with_limit(b"5s"), _scenario_with_limit(b"60s")
-    sources = ScenarioSources(
-        recorded=lambda _: RecordedScenarios(file="planted", scenarios={scenario: ran}),
-        committed=lambda _file, name, _branch: (
-            CommittedScenario(where="on main", scenario=required) if name == scenario else None
-        ),
+    passed = next(one for one in history.current if one.scenario == scenario)
+    labels = {"commit": "another-commit", "branch": (*policy.trunks, "main")[0]}
+    on_trunk = structs.replace(passed, invocation="planted-before", at=passed.at - SECOND, subject=labels)
+    records = Records(
+        lambda name: RecordedScenarios(file="planted", scenarios={scenario: required if name == on_trunk.invocation else ran})
     )
-    return evaluate_gate(history.history(), policy, SYNTHETIC_SUBJECT, now, Overrides(), sources=sources)
+    reader = _with_earlier_results(history, on_trunk).history()
+    return evaluate_gate(Sources(reader, policy, SYNTHETIC_SUBJECT, now=now, records=records), Overrides())
 
 
 def _scenario_with_limit(within: bytes) -> Scenario:

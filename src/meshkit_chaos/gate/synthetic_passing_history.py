@@ -58,7 +58,7 @@ class SyntheticHistory:
 
 def build_passing_history(policy: Policy, *, now: int) -> SyntheticHistory:
     """Build a synthetic history that meets every requirement of a policy, as far as that is possible."""
-    at = now - min(one.fresh.ns for one in policy.requirements) // 2
+    at = now - min(3600 * SECOND, *(one.fresh.ns // 2 for one in policy.requirements))
     current = tuple(_passing_results(policy, at=at))
     old = tuple(_baseline_releases(policy, current, now=now))
     return SyntheticHistory(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from typing import Final
 
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
@@ -14,19 +13,10 @@ TESTED: Final = "tested"
 def last_tested_digests(history: HistoryReader, commit: str) -> tuple[str, ...]:
     """Return the digests of the binaries in the commit's newest result from each environment and cluster."""
     newest: dict[tuple[str, str], PastScenario] = {}
-    for result in filter(deployed_digests, committed_builds_first(history.results(ResultQuery(subject={"commit": commit})))):
+    results = history.results(ResultQuery(subject={"commit": commit}))
+    for result in (one for one in results if deployed_digests(one) and not (one.context.edited_files or one.context.checkout)):
         newest.setdefault((result.environment_class, result.subject.get("cluster", "")), result)
     return tuple(sorted(set().union(*map(deployed_digests, newest.values()))))
-
-
-def committed_builds_first(results: Iterable[PastScenario]) -> list[PastScenario]:
-    """Return the results that may have deployed their commit's binaries, without a developer's runs of edited source.
-
-    Runs on an outdated environment are left out too. Runs from another commit's checkout come last, because
-    that commit may or may not have the same code.
-    """
-    committed = (one for one in results if not (one.context.outdated or (one.context.is_experiment and one.context.edited)))
-    return sorted(committed, key=lambda one: bool(one.context.checkout))
 
 
 def deployed_digests(result: PastScenario) -> set[str]:

@@ -25,16 +25,19 @@ def excused_objectives(run: PastRun) -> tuple[str, ...]:
     return run.details.excused if run.details else ()
 
 
-def find_uncleared_misses(results: Sequence[PastScenario], objective: str, weaker: Collection[str]) -> Iterator[UnclearedMiss]:
-    """Yield an objective's uncleared misses in results from one environment, newest first.
+def find_uncleared_misses(results: Sequence[PastScenario], weaker: Collection[str]) -> Iterator[UnclearedMiss]:
+    """Yield the uncleared misses in results from one environment. The passes of the invocations in ``weaker`` clear nothing."""
+    excused = (name for one in results for run in one.runs for name in excused_objectives(run) if name in one.objectives)
+    for objective in dict.fromkeys(excused):
+        yield from _find_for_objective(results, objective, weaker)
 
-    The passes of invalidated results, and of the less strict invocations in ``weaker``, clear nothing.
-    """
+
+def _find_for_objective(results: Sequence[PastScenario], objective: str, weaker: Collection[str]) -> Iterator[UnclearedMiss]:
     runs = [(result, run) for result in sorted(results, key=lambda one: (one.at, one.invocation)) for run in result.runs]
     attempts = [
         Attempt(
             offset=run.moment or 0,
-            passed=_verdict_of(run, objective) == "pass" and result.counts and result.invocation not in weaker,
+            passed=_verdict_of(run, objective) == "pass" and result.invocation not in weaker,
             excused=objective in excused_objectives(run),
             busy=run.details is None or run.details.busy,
         )

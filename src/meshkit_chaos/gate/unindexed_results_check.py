@@ -8,7 +8,8 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.decision_data_model import UNPROVEN, Decision
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.evaluation_entry_point import close_decision
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader
@@ -52,14 +53,12 @@ def apply_unindexed_files(
     Otherwise the decision only gets a remark, because imports run all the time and unindexed files are normal.
     """
     if missing.away and decision.open:
-        return _close_decision(decision, f"the evidence store is unreachable, so try again later: {missing.unlisted}")
+        return close_decision(decision, f"the evidence store is unreachable: {missing.unlisted}", "try again later")
     if missing.unlisted:
         return _add_note(decision, f"could not check whether the history index is up to date: {missing.unlisted}")
     if decision.open and (against := _describe_blocking_files(missing, policy, subject, store)):
-        return _close_decision(
-            decision,
-            f"the history index is missing {against}; {_REBUILD_HINT}, which also lists any files to restore or remove",
-        )
+        remedy = f"{_REBUILD_HINT}, which also lists any files to restore or remove"
+        return close_decision(decision, f"the history index is missing {against}", remedy)
     if count := len(missing.bundles) + len(missing.marks):
         return _add_note(
             decision,
@@ -67,11 +66,6 @@ def apply_unindexed_files(
             f"{_REBUILD_HINT}",
         )
     return decision
-
-
-def _close_decision(decision: Decision, sentence: str) -> Decision:
-    """Return a gate decision changed to closed for lack of evidence, with ``sentence`` as its summary."""
-    return structs.replace(decision, open=False, exit_code=UNPROVEN, sentence=sentence)
 
 
 def _add_note(decision: Decision, note: str) -> Decision:
@@ -104,7 +98,7 @@ def _describe_blocking_bundle(name: str, policy: Policy, subject: Subject, store
         return f"evidence that cannot be read ({error.message})"
     counts_nights = any(one.failures is not None for one in policy.requirements)
     for result in results:
-        if result.verdict != "pass" and (subject.tested_by(result, "commit") or subject.tested_by(result, "digest")):
+        if result.verdict != "pass" and (subject.tested_by(result) or subject.is_named_by_failure(result)):
             return f"a result of this build ({result.scenario}: {result.verdict}, invocation {result.invocation})"
         if result.verdict == "fail" and (counts_nights or any(run.spread for run in result.runs)):
             return f"a failure that may also count against other builds ({result.scenario}, invocation {result.invocation})"

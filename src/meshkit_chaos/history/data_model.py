@@ -17,7 +17,9 @@ from msgspec import Struct, structs
 from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
 from meshkit_chaos.run_journal.executable_info import BinaryFacts, is_simulated
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.model import Repeats, Scenario
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.tested_files.lists import FileList, Unconfirmed
 from meshkit_chaos.text_formatting import format_list
 
 DEFAULT_FILE: Final = "chaos-scenarios.yaml"
@@ -123,18 +125,18 @@ class RunContext(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The directory that the paths start from, as a path from the repository's root. Empty if it is unknown."""
     default_environment: str = ""
     """The environment file that was used without ``--env``, if it is known."""
-    named_files: str = ""
-    """A digest of the committed files that the members' settings name."""
+    system: FileList = {}
+    """The hashes of the system's ``settings``, ``files``, ``inputs`` and ``programs``. Empty if the run stored no list."""
+    unconfirmed: Unconfirmed = ""
+    """Why nothing shows that the system came from the labelled commit."""
     checkout: str = ""
     """The commit whose binaries or files were deployed, if that is known to differ from the result's label."""
-    uncommitted: bool = False
-    """Whether members may have got source files that are not in the labelled commit."""
     edited: tuple[str, ...] = ()
-    """Those of these files that look like source code, and differ in more than version stamps."""
+    """The system's files that differed from the labelled commit."""
     edited_settings: tuple[str, ...] = ()
-    """The environment, Compose and configuration files with uncommitted settings. Empty for a CI job."""
+    """A part of those files that earlier releases listed separately."""
     edited_tests: tuple[str, ...] = ()
-    """The scenario file, environment files and scripts that had uncommitted changes. Empty for a CI job."""
+    """The scenario file, environment files and scripts that differed from the labelled commit."""
     outdated: bool = False
     """Whether ``checkout`` or ``edited`` describes an earlier ``env up``, and not the working directory."""
     unseeded_settings: str = ""
@@ -355,9 +357,8 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     """The scenarios and environments, by scenario id, as one invocation ran them.
 
     ``file``: the scenario file as named on the command line. ``whole``: the invocation selected every scenario, so the file had
-    no others. ``default_environment``: it ran without ``--env``, in the environment that the file named. For ``scripts``,
-    ``named_files``, ``repeat``, ``spread``, ``directory`` and ``old_commit``, see ``InvocationStarted``. For
-    ``release_trees``, see ``VersionsIdentified``. ``old_digests``: the digest of each binary in an upgrade's old version.
+    no others. ``default_environment``: it ran without ``--env``, in the environment that the file named. For ``test``,
+    ``repeat``, ``spread`` and ``directory``, see ``InvocationStarted``. For ``release_trees``, see ``VersionsIdentified``.
     """
 
     file: str
@@ -365,14 +366,17 @@ class RecordedScenarios(Struct, frozen=True, kw_only=True):
     environments: dict[str, EnvironmentDescription] = {}
     whole: bool = False
     default_environment: bool = False
-    scripts: dict[str, str] = {}
-    named_files: str = ""
+    test: FileList = {}
     directory: str = ""
     release_trees: dict[str, tuple[str, ...]] = {}
-    old_digests: dict[str, dict[str, str]] = {}
-    old_commit: str = ""
     repeat: int = 0
     spread: int = 0
+
+    def without_options(self, scenario: str) -> Scenario:
+        """Return a scenario without what ``--repeat`` and ``--spread`` added to it."""
+        ran = self.scenarios[scenario]
+        spread = Duration(0) if self.spread == ran.spread.ns else ran.spread
+        return structs.replace(ran, repeats=Repeats() if self.repeat else ran.repeats, spread=spread)
 
 
 class ResultQuery(Struct, frozen=True, kw_only=True):

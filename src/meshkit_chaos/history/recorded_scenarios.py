@@ -47,15 +47,9 @@ def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -
         environments={name: plan.environment for name, plan in plans.items()},
         whole=started is not None and not started.selection,
         default_environment=started is not None and started.options is not None and "--env" not in started.options,
-        scripts=started.scripts if started is not None else {},
+        test=started.test if started is not None else {},
         directory=started.directory if started is not None else "",
-        named_files=started.named_files if started is not None else "",
         release_trees={name: one.release_trees for name, one in versions.items() if one.release_trees},
-        old_digests={
-            name: {binary.name: binary.digest for member in one.old for binary in member.executables}
-            for name, one in versions.items()
-        },
-        old_commit=started.old_commit if started is not None else "",
         repeat=started.repeat if started is not None else 0,
         spread=started.spread if started is not None else 0,
     )

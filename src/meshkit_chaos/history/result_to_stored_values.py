@@ -29,6 +29,7 @@ from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.run_journal.tested_build import members_under_test
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.tested_files.lists import INPUTS, SETTINGS, FileList, hash_list
 
 
 def to_history_values(results: Results) -> tuple[PastInvocation, tuple[PastScenario, ...]]:
@@ -111,9 +112,9 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
         unseeded_settings=_unseeded_settings(record) if record is not None else "",
         ci_run=started.ci_run,
         tree=started.tree,
-        named_files=started.named_files,
+        system=_summarise_system(started.system, record),
+        unconfirmed=started.unconfirmed,
         checkout=started.checkout or started.scenario_checkouts.get(scenario, ""),
-        uncommitted=started.uncommitted,
         edited=started.edited,
         edited_settings=started.edited_settings,
         edited_tests=started.edited_tests,
@@ -127,6 +128,24 @@ def _build_run_context(started: InvocationStarted, record: Record | None) -> Run
     rerun = RunContext(options=context.options, built_from=context.built_from)
     deployed = structs.replace(environment, path=started.environment_file or environment.path)
     return structs.replace(context, redeployed=with_environment_file(rerun, deployed))
+
+
+def _summarise_system(system: FileList, record: Record | None) -> FileList:
+    """Reduce the list of a run's system to the four hashes that ``compare_builds`` needs."""
+    if not system:
+        return {}
+    names = {one.name for one in record.started.plan.environment.members} if record and record.started else set()
+    members = [one for one in (record and members_under_test(record)) or () if one.name in names]
+    declared = {binary.digest for member in members for binary in member.executables}
+    return {
+        "settings": system[SETTINGS],
+        "inputs": system[INPUTS],
+        "files": hash_list({path: digest for path, digest in system.items() if path not in (SETTINGS, INPUTS)}),
+        # An undeclared program may be an interpreter, which is the same for all builds.
+        "programs": hash_list({one: one for one in (*declared, *(member.binary_digest for member in members))})
+        if declared
+        else "",
+    }
 
 
 def _result_sentence(repetition: Repetition, runs: list[Verdict]) -> str:

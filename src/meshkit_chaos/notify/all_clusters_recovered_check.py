@@ -12,9 +12,9 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.candidate_build_matching import branch_spellings
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_single_fanout, restrict_to_cluster
+from meshkit_chaos.history.timeline import branch_spellings
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.failure_branch_grouping import OTHER_BRANCHES
 from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause

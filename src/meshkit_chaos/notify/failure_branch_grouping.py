@@ -12,8 +12,8 @@ from collections.abc import Collection, Mapping
 from fnmatch import fnmatchcase
 from typing import Final
 
-from meshkit_chaos.gate.candidate_build_matching import short_branch
 from meshkit_chaos.gate.policy_data_model import DEFAULT_PROTECTED_BRANCHES
+from meshkit_chaos.history.timeline import short_branch
 from meshkit_chaos.notify.message_threads import Thread
 
 OTHER_BRANCHES: Final = "*"

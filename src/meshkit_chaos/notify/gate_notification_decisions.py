@@ -12,10 +12,10 @@ from itertools import product
 
 from msgspec import structs
 
-from meshkit_chaos.gate.candidate_build_matching import branch_spellings, short_branch
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.override_data_model import Override, Overrides
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
+from meshkit_chaos.history.timeline import branch_spellings, short_branch
 from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion
 from meshkit_chaos.notify.failure_signature import Cause, short_hash

@@ -11,8 +11,7 @@ from dataclasses import dataclass
 from itertools import product
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
-from meshkit_chaos.gate.nightly_due_times import last_due_time, missing_clusters
+from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE, last_due_time, missing_clusters
 from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation
 from meshkit_chaos.notify.channels.settings_base_class import Channel

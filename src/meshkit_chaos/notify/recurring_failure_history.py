@@ -13,10 +13,10 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.candidate_build_matching import is_same_commit, short_branch
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_throwaway_cluster
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
+from meshkit_chaos.history.timeline import is_same_commit, short_branch
 from meshkit_chaos.notify.failure_branch_grouping import OTHER_BRANCHES, is_default_branch, is_release_branch, tracked_branch
 from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause, CauseKind
 from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
@@ -595,7 +595,9 @@ def is_same_build(first: PastScenario, second: PastScenario) -> bool:
     Different commits are one build only if the environment declares the binaries, because an interpreter or a third-party
     server stays the same while a commit fixes its script or its configuration.
     """
-    settings = zip(*((one.context.comparable_settings, one.context.named_files) for one in (first, second)), strict=True)
+    settings = zip(
+        *((one.context.comparable_settings, one.context.system.get("files")) for one in (first, second)), strict=True
+    )
     if any(one and other and one != other for one, other in settings):
         return False
     digests = [

@@ -13,9 +13,9 @@ from itertools import chain, count
 
 from msgspec import structs
 
-from meshkit_chaos.gate.candidate_build_matching import branch_spellings
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.history.timeline import branch_spellings
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion, Ticket
 from meshkit_chaos.notify.failure_branch_grouping import format_branch_suffix
 from meshkit_chaos.notify.failure_decisions import ChannelContext, decide_causes

@@ -8,9 +8,9 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.candidate_build_matching import short_branch
 from meshkit_chaos.gate.policy_data_model import SEVERITIES
 from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.timeline import short_branch
 from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import Occasion
 from meshkit_chaos.notify.routing_config_model import Route, Routing

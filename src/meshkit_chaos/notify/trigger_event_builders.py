@@ -15,7 +15,6 @@ from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_and_override_reading import find_reverted_revocations, read_overrides_at, read_policy
 from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.gate.release_check_workflow import try_store_decision
-from meshkit_chaos.gate.restored_file_lookup import find_restore_commands
 from meshkit_chaos.git import directory_in_repository
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.history.result_import_and_storage import History
@@ -52,7 +51,6 @@ def build_results_trigger(routing: Routing, *, use_project_file: bool = False) -
                 routing=routing,
                 now=now,
                 is_ancestor=is_ancestor,
-                find_restores=find_restore_commands,
                 jobs=jobs,
             ),
         )

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
 from meshkit_chaos.gate.git_scenario_loader import is_meant_as_scenario_file
+from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.policy_data_model import Nightly, Policy, Requirement
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario

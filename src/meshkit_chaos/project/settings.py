@@ -56,6 +56,10 @@ class ProjectSettings(Struct, frozen=True, kw_only=True):
     spread: Duration = Duration.parse("10s")
     control: bool = False
     simulated: str = ""
+    inputs: tuple[str, ...] = ()
+    test_inputs: tuple[str, ...] = ()
+    stamps: tuple[str, ...] = ()
+    deployed: bool = False
 
     @property
     def scenario_file(self) -> Path:

@@ -36,6 +36,28 @@ class ProjectText(StrictModel):
         "The clusters on which CI runs the scenarios, each with its own runner and secrets. Use this key instead of "
         "`environments`."
     )
+    inputs: list[Line] | None = optional_key(
+        "Files, directories or globs that belong to the system besides its `binaries`, such as configuration files. A change "
+        "to one of them makes a new build.",
+        as_list_field(ProjectSettings.inputs),
+        examples=[["conf"]],
+    )
+    test_inputs: list[Line] | None = optional_key(
+        "Files, directories or globs that belong to the test, such as the modules that a probe's script imports. The gate "
+        "requires the protected branch's version of them.",
+        as_list_field(ProjectSettings.test_inputs),
+        examples=[["chaos/lib"]],
+    )
+    stamps: list[Line] | None = optional_key(
+        "Files, directories or globs that a job writes before it runs, such as a version file. A pass counts although they "
+        "differ from the commit.",
+        as_list_field(ProjectSettings.stamps),
+        examples=[["src/_version.py"]],
+    )
+    deployed: bool | None = optional_key(
+        "Set this if your pipeline deploys or builds the commit itself before `ci run`. It is the default of --deployed.",
+        ProjectSettings.deployed,
+    )
     history: Line | None = optional_key(
         "Where results are stored: git:REMOTE#BRANCH, s3://bucket/prefix, postgresql://… or a directory. Without this key, CI "
         f"uses {DEFAULT_REMOTE}.",

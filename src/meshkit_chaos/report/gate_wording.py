@@ -10,6 +10,7 @@ from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.decision_data_model import (
     FAILURE_CODES,
     PASSING_CODES,
+    RULES,
     Comparison,
     Decision,
     Item,
@@ -20,8 +21,6 @@ from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.text_formatting import format_count
 
 SIGN: Final = {"good": "✓", "bad": "✗", "unknown": "?"}
-_OUTDATED_CODES: Final = ("other-subject", "tested-commit", "expired", "revoked")
-_OUTDATED_LISTED: Final = 5
 
 
 def format_headline(decision: Decision) -> str:
@@ -58,9 +57,11 @@ def format_sighting(sighting: Sighting) -> str:
 def item_details(item: Item) -> tuple[tuple[str, str], ...]:
     """Return the details of one check of a release gate decision, as pairs of a label and a text.
 
-    They are the first failure, the last pass, how to open the gate, remarks, and regression tests.
+    They are the rule, the first failure, the last pass, how to open the gate, remarks, and regression tests.
     """
     lines: list[tuple[str, str]] = []
+    if item.rule in RULES:
+        lines.append(("rule", f"{item.rule}: {RULES[item.rule]}"))
     if item.first_bad is not None:
         lines.append(("since", format_sighting(item.first_bad)))
     if item.code not in PASSING_CODES and item.last_good is not None:
@@ -102,10 +103,9 @@ def overrides_to_list(decision: Decision) -> tuple[list[OverrideUse], str]:
 
     Entries are never removed from the overrides file, so most of them belong to earlier builds.
     """
-    old = [use for use in decision.overrides if use.refusal in _OUTDATED_CODES][:-_OUTDATED_LISTED]
-    ids, codes = {use.id for use in old}, ", ".join(sorted({use.refusal for use in old}))
-    sentence = f"not listed: {format_count(len(old), 'earlier override')} ({codes}); see --format json" if old else ""
-    return [use for use in decision.overrides if use.id not in ids], sentence
+    old = [use for use in decision.overrides if use.refusal == "other-subject"]
+    sentence = f"not listed: {format_count(len(old), 'override')} for other builds; see --format json" if old else ""
+    return [use for use in decision.overrides if use not in old], sentence
 
 
 def format_log_entry(entry: LogEntry) -> str:

@@ -37,8 +37,7 @@ class RunRequest:
     ``run``: the run's ULID, which also marks an environment that it deploys. ``environment_folder``: as in ``RunStarted``.
     ``redactor``: removes the environment's secrets from the record. ``leases``: file descriptors that the watchdog must hold
     too. ``follow_up``: the command that the watchdog runs after it has rolled back the run. ``watched``: whether to start a
-    watchdog; false only if nothing outside this process is touched. ``check_deployed``: raises ChaosError if the
-    deployment is not the one that should be tested.
+    watchdog; false only if nothing outside this process is touched.
     """
 
     run: str
@@ -54,7 +53,6 @@ class RunRequest:
     make_sampler: Callable[[], RunSampler]
     workloads: WorkloadRunner | None = None
     collect_logs: CollectLogs | None = None
-    check_deployed: Callable[[], None] | None = None
     redactor: Redactor = field(default_factory=Redactor)
     readers: tuple[Reader, ...] = ()
     leases: tuple[int, ...] = ()
@@ -83,7 +81,6 @@ async def run_once(request: RunRequest, clock: Clock) -> ev.Outcome:
             deploys=request.deployed,
             make_sampler=request.make_sampler,
             collect_logs=request.collect_logs,
-            check_deployed=request.check_deployed,
             find_leaks=lambda: find_leaks(request.folder, request.redactor.declared),
             flush_every_s=request.flush_every_s,
             workloads=request.workloads,

@@ -83,7 +83,6 @@ class Engine:
         deploys: bool,
         make_sampler: Callable[[], RunSampler],
         collect_logs: CollectLogs | None = None,
-        check_deployed: Callable[[], None] | None = None,
         find_leaks: Callable[[], list[ev.SecretLeaked]] = list,
         flush_every_s: float = FLUSH_EVERY_S,
         workloads: WorkloadRunner | None = None,
@@ -94,7 +93,6 @@ class Engine:
         self._journal = journal
         self._clock = clock
         self._collect_logs = collect_logs
-        self._check_deployed = check_deployed
         self._find_leaks = find_leaks
         self._facts = JournalFacts(journal.opening)
         journal.follow(self._facts.add)
@@ -316,12 +314,6 @@ class Engine:
         except ChaosError as error:
             self.emit(ev.DeployFailed(reason=self._executor.versions.explain_failed_deployment(error.with_hint)))
             return
-        if self._check_deployed is not None:
-            try:
-                await asyncio.to_thread(self._check_deployed)
-            except ChaosError as error:
-                self.emit(ev.DeployFailed(reason=error.with_hint))
-                return
         self._start_sampling()
         self.emit(ev.DeployDone(members=members))
 

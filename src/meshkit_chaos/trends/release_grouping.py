@@ -13,11 +13,11 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.candidate_build_matching import is_same_commit
 from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.policy_data_model import DEFAULT_PROTECTED_BRANCHES, Policy
 from meshkit_chaos.history.data_model import PastInvocation
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.history.timeline import is_same_commit
 
 DEFAULT_RELEASE_KEYS: Final = ("version", "branch")
 """The subject keys that usually identify a release."""

@@ -16,7 +16,7 @@ from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.release_readiness.readiness_table import NO_MODULE
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
+from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.scenario_selection import counts_as_exercise
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery

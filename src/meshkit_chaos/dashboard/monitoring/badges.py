@@ -13,7 +13,7 @@ from markupsafe import Markup, escape
 from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import Latest, VerdictOrMissing
 from meshkit_chaos.dashboard.release_readiness.per_scenario_status import STATUS_LABELS, STATUS_TONES
 from meshkit_chaos.dashboard.release_readiness.readiness_table import Readiness, ReadinessCell
-from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
+from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.shared_labels_and_formats import VERDICT_LABELS, VERDICT_SYMBOLS
 from meshkit_chaos.report.text_escaping import one_line, truncate

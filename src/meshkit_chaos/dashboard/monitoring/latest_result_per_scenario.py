@@ -11,10 +11,10 @@ from typing import Literal
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.shared.side_runs import AncestryCheck, committed_results, split_off_late_runs
-from meshkit_chaos.gate.candidate_build_matching import is_same_commit
 from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastObjective, PastScenario, ResultQuery
 from meshkit_chaos.history.overview_table_cells import slowness_key
 from meshkit_chaos.history.result_grouping_by_cluster import deciding_result, with_failing_cluster
+from meshkit_chaos.history.timeline import is_same_commit
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
 

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.release_readiness.overridden_failures import Waivers
-from meshkit_chaos.gate.intermittent_fix_confirmation import REQUIRED_PASSES
+from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
 from meshkit_chaos.history.data_model import PastInvocation, ResultCell
 from meshkit_chaos.text_formatting import format_count
 from meshkit_chaos.trends.display_formats import format_day

@@ -25,7 +25,6 @@ from meshkit_chaos.dashboard.shared.dirty_environment_warnings import build_envi
 from meshkit_chaos.dashboard.shared.side_runs import committed_results, in_commit_order
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.scenario_filter_by_branch import BranchScenarioLookup
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.scenario_renames import without_renames
 from meshkit_chaos.report.gate_wording import format_headline
@@ -152,7 +151,6 @@ def load_readiness(sources: DataSources, page_path: str = page_url_paths.READINE
     key = by or sources.release_key(newest)
     labelled = group_releases(in_commit_order(newest, sources.is_ancestor), key=key, rank=rank)
     selected = [with_runs_of_its_commit(one, searched, key=key, rank=rank) for one in labelled]
-    definitions = BranchScenarioLookup(without_renames(sources.reader), sources.gate_files.forms())
     return build_readiness(
         key,
         selected,
@@ -165,7 +163,7 @@ def load_readiness(sources: DataSources, page_path: str = page_url_paths.READINE
         waivers=load_waivers(sources),
         required=required_modules(policy) if policy is not None else (),
         rank=rank,
-        retired=lambda scenario, branch: definitions.exists_on(scenario, branch) is False,
+        retired=sources.gate_files.is_retired(without_renames(sources.reader)),
         is_ancestor=sources.is_ancestor,
     )
 

@@ -18,10 +18,10 @@ from meshkit_chaos.dashboard.release_readiness.branch_flakiness import passes_ma
 from meshkit_chaos.dashboard.release_readiness.median_recovery_comparison import MedianTimes, compare_median_times
 from meshkit_chaos.dashboard.release_readiness.overridden_failures import NO_WAIVERS, Waiver, Waivers
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.gate.candidate_build_matching import is_same_commit
-from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
+from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, cluster_series
+from meshkit_chaos.history.timeline import is_same_commit
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.trends.change_points import FALSE_ALARM_RATE

@@ -34,7 +34,7 @@ from meshkit_chaos.dashboard.shared.side_runs import (
     unknown_ancestry,
 )
 from meshkit_chaos.gate.audit_log import LogEntry
-from meshkit_chaos.gate.evidence_collection import CLOCK_TOLERANCE
+from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import PastScenario

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, TypeVar
 
-from meshkit_chaos.gate.candidate_build_matching import commit_hash_of
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
+from meshkit_chaos.history.timeline import commit_hash_of
 from meshkit_chaos.trends.results_by_branch import branch_of
 
 AncestryCheck = Callable[[str, str], bool]

@@ -1,0 +1,179 @@
+"""Step 3 of a decision: the next step for a case that closes the gate (rule 10)."""
+
+from __future__ import annotations
+
+import math
+import shlex
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from msgspec import structs
+
+from meshkit_chaos.environments.command_allowlist import environment_commands, scenario_commands
+from meshkit_chaos.gate.cases import Case
+from meshkit_chaos.gate.outcome import Outcome, Rerun
+from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.gate.override_renewals import needs_second_approver
+from meshkit_chaos.gate.override_validation import find_runs_to_accept
+from meshkit_chaos.gate.recent_failures import RecentFailures
+from meshkit_chaos.gate.release_comparison import find_objective
+from meshkit_chaos.gate.scenario_selection import in_required_class
+from meshkit_chaos.gate.sources import Sources
+from meshkit_chaos.gate.waivers import Waivers
+from meshkit_chaos.history.data_model import PastScenario, RunContext
+from meshkit_chaos.history.rerun_command_line import allowing_commands, format_run_command, subject_options
+from meshkit_chaos.slo import Duration
+
+TIME_HEADROOM: Final = 1.25
+"""A suggested override accepts this multiple of the longest time, because the next night may test the same system again."""
+_OVERRIDE_NIGHTS: Final = 7
+"""The default lifetime of an override. A suggested number of failed runs allows for that many more nights."""
+_FIX: Final = "fix it and test the new build"
+
+
+def advise(
+    case: Case, outcome: Outcome, waivers: Waivers, recent: RecentFailures, file: Overrides
+) -> tuple[str, tuple[str, ...]]:
+    """Return the next step as text, and the commands in it."""
+    if outcome.remedy:
+        return _with_commands(outcome.remedy, outcome.commands), outcome.commands
+    runs = tuple(dict.fromkeys(_format_rerun(case, one) for one in outcome.reruns))
+    if outcome.code in ("failed", "regression") and outcome.verdict == "fail" and runs:
+        return f"{_FIX}; or, because an override needs a complete result, first {_describe_reruns(case, outcome, runs)}", runs
+    overrides = tuple(_format_overrides(case, outcome, waivers, recent, file))
+    accept = f"accept {'the failing nights' if outcome.failing_nights else 'the result'} with an override"
+    accept += f", merge the override{f' into {file.branch}' if file.branch else ''}"
+    accept += ", and release this commit rather than the merge commit" if case.sources.subject.given_commit else ""
+    first = (
+        _describe_reruns(case, outcome, runs) if runs else "wait for more passing nights" if outcome.failing_nights else _FIX
+    )
+    return first + (f"; or {_with_commands(accept, overrides)}" if overrides else ""), (*runs, *overrides)
+
+
+def can_retest(sources: Sources) -> bool:
+    """Return whether ``run --build`` can test the build. A rebuild would not have the digests that the user gave."""
+    subject = sources.subject
+    return bool(sources.policy_ref and subject.full_hash) and (not subject.all_digests or subject.are_digests_inferred)
+
+
+def _describe_reruns(case: Case, outcome: Outcome, commands: Sequence[str]) -> str:
+    sources, about = case.sources, outcome.about
+    if about and about.standing == "other-class" and not _has_accepted_environment(case, outcome.reruns[0]):
+        wanted = case.requirement.environment_class
+        if about.result.simulated:
+            return "run it in a real environment; or, to try the gate out, set `simulated: accepted` in the policy"
+        if about.result.environment_class.startswith(f"{wanted}-"):
+            return f"write `environment_class: {wanted}-*` in the policy, because every class ends in a hash"
+        return f"run it for this build with the --env of an environment whose `class` matches {wanted}, and import the results"
+    step = "run it for this build, and import the results"
+    if not can_retest(sources):
+        where = f"in a checkout of commit {sources.subject.full_hash[:12]}, " if sources.subject.full_hash else ""
+        where += "with the binaries that you release in place, " if sources.subject.all_digests else ""
+        return _with_commands(where + step, commands)
+    if sources.policy.environments.file and all(one.offset is None for one in outcome.reruns):
+        most = max(one.runs for one in outcome.reruns)
+        inputs = f"build={sources.subject.full_hash[:12]}" + (
+            f", scenarios={case.scenario} and repeats={most}" if most > 1 else ""
+        )
+        step = f"start the on-demand pipeline with {inputs}, or {step}"
+    return _with_commands(step, commands)
+
+
+def _has_accepted_environment(case: Case, rerun: Rerun) -> bool:
+    """Return whether the suggested command would run in an environment that the requirement accepts."""
+    git, defined = case.sources.git, rerun.slot.defined
+    if rerun.slot.place.path or _find_template(case, rerun):
+        return True
+    named = git.load_environment(defined.commit, defined.environment) if git and defined else None
+    return named is not None and not named.simulated and case.requirement.accepts_class(named.class_name)
+
+
+def _with_commands(step: str, commands: Sequence[str]) -> str:
+    return f"{step}: {'; and '.join(commands)}" if commands else step
+
+
+def _find_template(case: Case, rerun: Rerun) -> PastScenario | None:
+    """Return the result that shows how the scenario is usually run in a place: a nightly one, or else the newest."""
+    uncounted = {one.result.invocation for one in case.results if one.standing == "other-class"}
+    usable = [one for one in case.load_trail(rerun.slot.place) if one.invocation not in uncounted]
+    usable = [one for one in usable if in_required_class(case.requirement, one) and not one.context.is_experiment]
+    return next((one for one in usable if one.subject.get("trigger") == "nightly"), next(iter(usable), None))
+
+
+def _format_rerun(case: Case, rerun: Rerun) -> str:
+    sources, subject, slot, template = case.sources, case.sources.subject, rerun.slot, _find_template(case, rerun)
+    context = _choose_options(case, rerun, template)
+    is_nightly = template is not None and template.subject.get("trigger") == "nightly" and bool(template.runs)
+    window = rerun.window or ((template.runs[0].spread or 0) if template and is_nightly else 0)
+    extra = ["--offset", str(Duration(rerun.offset))] if rerun.offset is not None else []
+    extra += ["--repeat", str(rerun.runs)] if rerun.runs > (slot.defined.planned_runs if slot.defined else 1) else []
+    extra += ["--spread", str(Duration(window))] if window and not (slot.defined and slot.defined.scenario.spread.ns) else []
+    labels = dict(subject.pairs)
+    if can_retest(sources):
+        extra += ["--build", labels.pop("commit"), "--policy-ref", str(sources.policy_ref)]
+    branch = next(iter(subject.branches), "")
+    labels |= {key: value for key, value in (("branch", branch), ("cluster", slot.place.cluster)) if value}
+    relative = context.seen_from(sources.directory)
+    return format_run_command(
+        slot.defined.scenario.id if slot.defined else case.scenario, relative, [*extra, *subject_options(labels)]
+    )
+
+
+def _choose_options(case: Case, rerun: Rerun, template: PastScenario | None) -> RunContext:
+    """Return the options that select the scenario file and the environment, with paths from the repository's root."""
+    sources, defined, git = case.sources, rerun.slot.defined, case.sources.git
+    usual = (template.context.redeployed or template.context) if template else RunContext()
+    is_nightly = template is not None and template.subject.get("trigger") == "nightly"
+    context = RunContext(options=usual.options, directory="." if sources.directory else "")
+    context = context.with_variables(usual.variables if is_nightly else {})  # other variables were somebody's experiment
+    context = context.with_file(defined.file) if defined else context
+    path = rerun.slot.place.path or context.environment
+    is_in_build = git is None or not git.build or path in git.list_files(git.build) or not git.was_ever_tracked(path)
+    if not is_in_build or (defined and path == defined.environment):
+        path = ""
+    context = context.with_environment(path) if path else context.without_environment()
+    if git is None or defined is None or not defined.commit:
+        return context if sources.subject.all_digests else structs.replace(context, built_from=usual.built_from)
+    own = git.load_environment(git.build, path or defined.environment)
+    environment = own or git.load_environment(defined.commit, path or defined.environment)
+    builds = environment is not None and any(one.build for one in environment.binaries.values())
+    uses = (*scenario_commands([defined.scenario]), *(environment_commands(environment) if environment else ()))
+    context = allowing_commands(context) if uses or (builds and can_retest(sources)) else context
+    if builds and not can_retest(sources) and not sources.subject.all_digests:
+        return structs.replace(context, built_from=path or defined.environment)
+    return context
+
+
+def _format_overrides(case: Case, outcome: Outcome, waivers: Waivers, recent: RecentFailures, file: Overrides) -> Iterator[str]:
+    """Yield the commands that accept the objectives' longest times or, if a run has no such time, their failed runs."""
+    if outcome.failing_nights and outcome.acceptable:
+        yield _format_override(case, outcome.acceptable, f"--failing-nights {outcome.failing_nights}", file)
+        return
+    times: dict[str, int] = {}
+    counts: dict[str, int] = {}
+    for name in outcome.acceptable:
+        bad = [one.hi for _, one in find_runs_to_accept(waivers.results, name) if one is not None]
+        if None in bad and name not in waivers.accepting:
+            counts[name] = len(bad) + _OVERRIDE_NIGHTS * len({one.place for one in case.results if one.is_failure})
+            continue
+        # The earlier failures of rule 6, and the passes of a regression, are covered too.
+        results = (*waivers.results, *(one.result for one in recent.failures))
+        seen = (find_objective(run, name) for result in results for run in result.runs)
+        times[name] = max((one.hi for one in seen if one is not None and one.hi is not None), default=0)
+    if times:
+        yield _format_override(
+            case, tuple(times), f"--within {math.ceil(max(times.values()) * TIME_HEADROOM / 10**8) / 10:g}s", file
+        )
+    if counts:
+        yield _format_override(case, tuple(counts), f"--failing-runs {max(counts.values())}", file)
+
+
+def _format_override(case: Case, objectives: Sequence[str], accept: str, file: Overrides) -> str:
+    subject, policy, branch = case.sources.subject, case.sources.policy, case.sources.limits.branch
+    labels = {"commit": subject.commit} if subject.given_commit else {"digest": ",".join(subject.all_digests) or "…"}
+    labels |= {"branch": branch} if branch and policy.protects(branch) else {}
+    line = branch if policy.reviews(branch) else ""
+    is_renewal = any(needs_second_approver(file, case.scenario, one, branch=line, now=case.sources.now) for one in objectives)
+    people = "--reason … --ticket … --author … --approver …" + " --second-approver …" * is_renewal
+    names, build = shlex.join((case.scenario, *objectives)), shlex.join(subject_options(labels))
+    return f"meshkit-chaos gate override {names} {accept} {build} {people}"
