@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,7 @@ import click
 
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.git import directory_in_repository
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.generator import render_pipeline_files
 from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform
@@ -196,6 +198,7 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **options:
 
     ci = PLATFORMS[platform]
     _reject_unsupported_options(ci)
+    _require_repository_root(folder)
     given, earlier = _given_options(click.get_current_context(), options), _recorded_options(folder, ci, options)
     project_text = updated_project_text(folder, ci, given, earlier)
     own = {name: value for name, value in (earlier | given).items() if name not in PROJECT_OPTIONS}
@@ -234,6 +237,21 @@ def regenerate_pipelines(platform: str, project: ProjectSettings) -> dict[str, s
     options = _recorded_options(project.folder, ci, dict.fromkeys(PipelineSettings.__struct_fields__))
     texts = render_pipeline_files(platform, build_settings(ci, project, options | {"command": "pipelines init"}))
     return {name: text for name, text in texts.items() if name not in ci.user_templates.values()}
+
+
+def _require_repository_root(folder: Path) -> None:
+    """Raise UsageError for a directory below the root of a git repository. The directory need not exist yet."""
+    absolute = folder.resolve()
+    existing = next(path for path in (absolute, *absolute.parents) if os.path.isdir(path))  # noqa: PTH112  # never raises
+    if not (prefix := directory_in_repository(existing)):
+        return
+    inside = Path(prefix) / absolute.relative_to(existing)
+    if inside.parts:
+        root = os.path.relpath(absolute.parents[len(inside.parts) - 1])
+        raise UsageError(
+            f"{inside} is a subdirectory of the git repository, but the pipelines run only from its root",
+            hint=f"pass --dir {shlex.quote(root)}, and name your files from there with --file, --tests, --env and --policy",
+        )
 
 
 def _review_changes(folder: Path, ci: CiPlatform, texts: dict[str, str], *, force: bool, on_stdout: bool) -> None:

@@ -59,6 +59,8 @@ def updated_project_text(folder: Path, platform: CiPlatform, given: Mapping[str,
         logger.warning("warning: run this command on each release branch too, because its jobs need the new credentials")
     if is_remote(values.get("history") or ""):
         values.setdefault("artifacts", "")
+    if not (folder / PROJECT_FILE).exists():
+        values["history"] = new  # without the key, only CI jobs use the default
     return set_keys(text, values)
 
 
