@@ -62,22 +62,14 @@ runs:
         SPREAD: ${{ inputs.spread }}
         NIGHT: ${{ inputs.night }}
         OUT: ${{ inputs.out }}
-      run: |
-        read -r -a scenarios <<< "$SCENARIOS"
-        read -r -a tags <<< "$TAGS"
-        # exec: the signals of a cancelled job must reach meshkit-chaos, not a shell
-        exec meshkit-chaos run --file "$FILE" --env "$ENVIRONMENT" --out "$OUT" "${tags[@]/#/--tag=}" \
-          ${SHARD:+--shard="$SHARD"} ${REPEATS:+--repeat="$REPEATS"} ${SEED:+--seed="$SEED"} \
-          ${SPREAD:+--spread="$SPREAD"} ${NIGHT:+--night="$NIGHT"} \
-          --subject commit="$GITHUB_SHA" --subject branch="$GITHUB_REF_NAME" -- "${scenarios[@]}"
+      # exec: the signals of a cancelled job must reach meshkit-chaos, not a shell
+      run: exec bash "$GITHUB_ACTION_PATH/.ci/action" run
     - name: Roll back faults left by a killed run
       if: always()
       shell: bash
       env:
         OUT: ${{ inputs.out }}
-      run: |
-        if [ ! -e "$OUT" ]; then echo "no run was started"; exit 0; fi
-        exec meshkit-chaos recover "$OUT"
+      run: exec bash "$GITHUB_ACTION_PATH/.ci/action" recover
     - name: Publish the verdict
       if: always()
       shell: bash

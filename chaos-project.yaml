@@ -7,3 +7,4 @@ tags: [smoke]
 shards: 2
 simulated: src/meshkit_chaos/starter/simulated-mesh.yaml
 routes: chaos-notify.yaml
+release_jobs: []

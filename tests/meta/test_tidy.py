@@ -168,6 +168,7 @@ IMPURE_MODULES = {
     "pipelines/artifact_secret_scrubbing.py",
     "pipelines/policy_fit_checks.py",
     "pipelines/project_fit_checks.py",
+    "pipelines/release_jobs.py",
     "pipelines/repository_checks.py",
     "pipelines/setup/existing_files.py",
     "pipelines/setup/project_options.py",

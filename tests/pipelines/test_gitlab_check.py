@@ -45,12 +45,6 @@ def test_sound_pipelines_have_no_findings(text: str) -> None:
 @pytest.mark.parametrize(
     ("text", "rule"),
     [
-        (INCLUDE + "release: {stage: deploy, script: x}", "MP104"),
-        (INCLUDE + "ship: {extends: .chaos-release, needs: [], script: x}", "MP104"),
-        (INCLUDE + "ship: {needs: [{job: chaos-release-gate, optional: true}], script: x}", "MP104"),
-        (INCLUDE + "ship: {needs: [chaos-release-gate], rules: [{when: always}], script: x}", "MP104"),
-        (GATE + "release: {script: x}", "MP104"),
-        (GATE + "release: {stage: deploy, needs: [], script: x}", "MP104"),
         (INCLUDE + "chaos-release-gate: {allow_failure: {exit_codes: 2}}", "MP101"),
         (INCLUDE + "chaos-release-gate: {script: echo open}", "MP120"),
         (".chaos-release: {rules: [{if: $CI_COMMIT_TAG, allow_failure: true}]}", "MP101"),

@@ -94,6 +94,8 @@ def test_from_an_empty_repository_to_an_overridden_release(repository) -> None:
         assert dict(re.findall(r"variable (\w+) \(.*? scope (\S+)\)", notes)) == SCOPES
         own = repository.work / ".gitlab-ci.yml"
         own.write_text(own.read_text().replace("\n# ", "\n").replace("./release.sh", "echo released $CHAOS_GATE_COMMIT"))
+        with (repository.work / "chaos-project.yaml").open("a") as project:
+            project.write("release_jobs: [{file: .gitlab-ci.yml, job: release}]\n")
         repository.tool("pipelines", "check")
         good = repository.push("Add chaos tests")
         green = run_pipeline(repository, **NIGHT)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.errors import DocumentError
 from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos
-from meshkit_chaos.pipelines.ungated_release_check import find_ungated_releases
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from thoroughness import examples
 
@@ -82,6 +82,8 @@ def test_any_structure_is_checked_or_rejected(shape: dict[str, object]) -> None:
     with contextlib.suppress(DocumentError):
         definition = read_definition(text.encode("utf-8", "replace"), path="x.yml")
         uses_meshkit_chaos(definition)
-        list(find_ungated_releases([definition]))
+        for job in definition.jobs:
+            PLATFORMS[definition.platform].required_jobs(definition, job)
+            PLATFORMS[definition.platform].release_hint(definition, job, None)
         lines = text.count("\n") + 1
         assert all(0 < problem.line <= lines and problem.column > 0 for problem in find_pipeline_problems(definition))

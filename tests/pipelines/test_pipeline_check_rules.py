@@ -12,16 +12,12 @@ from shipped_pipelines import read_own_pipelines, render_user_pipelines
 from meshkit_chaos.errors import DocumentError
 from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos
 from meshkit_chaos.pipelines.lint_rule_catalogue import RULES
-from meshkit_chaos.pipelines.pinned_github_actions import PINS
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 
 NIGHTLY = ".github/workflows/chaos-nightly.yml"
 RELEASE = ".github/workflows/chaos-release-gate.yml"
-SETUP = ".github/actions/chaos-setup/action.yml"
-AZURE_SETUP = "azure-pipelines/chaos-setup.yml"
 ON_DEMAND = ".github/workflows/chaos-on-demand.yml"
 NOTIFY = ".github/workflows/chaos-tell.yml"
-WATCH = ".github/workflows/chaos-watch.yml"
 AZURE_NOTIFY = "azure-pipelines/chaos-tell.yml"
 AZURE_NIGHTLY = "azure-pipelines/chaos-nightly.yml"
 AZURE_RELEASE = "azure-pipelines/chaos-release-gate.yml"
@@ -60,7 +56,6 @@ def make_edit(old: str, new: str, *, last: bool = False) -> Callable[[str], str]
 
 
 UNSAFE_EDITS: dict[str, tuple[str, Callable[[str], str], str]] = {
-    "run || true": (NIGHTLY, make_edit("--out chaos-results\n", "--out chaos-results || true\n"), "failure-tolerated"),
     "continue-on-error": (
         NIGHTLY,
         make_edit("    timeout-minutes: 60\n", "    continue-on-error: true\n"),
@@ -69,11 +64,6 @@ UNSAFE_EDITS: dict[str, tuple[str, Callable[[str], str], str]] = {
     "a step may fail": (
         NIGHTLY,
         make_edit("      - name: Run the scenarios\n", "      - name: Run the scenarios\n        continue-on-error: true\n"),
-        "failure-tolerated",
-    ),
-    "a pipe without pipefail": (
-        NIGHTLY,
-        make_edit("      - name: Check the release gate\n        shell: bash\n", "      - name: Would it?\n"),
         "failure-tolerated",
     ),
     "no files, no matter": (NIGHTLY, make_edit("          if-no-files-found: error\n", ""), "missing-results-tolerated"),
@@ -103,13 +93,6 @@ UNSAFE_EDITS: dict[str, tuple[str, Callable[[str], str], str]] = {
         ),
         "gate-skipped",
     ),
-    "a release whatever the gate said": (
-        NIGHTLY,
-        lambda text: (
-            text + "\n  release:\n    needs: gate\n    if: always()\n    runs-on: ubuntu-24.04\n    steps: [{run: ./release}]\n"
-        ),
-        "gate-ignored",
-    ),
     "a release that GitHub skips": (
         NIGHTLY,
         lambda text: text + "\n  release:\n    needs: gate\n    runs-on: ubuntu-24.04\n    steps: [{run: ./release}]\n",
@@ -125,25 +108,10 @@ UNSAFE_EDITS: dict[str, tuple[str, Callable[[str], str], str]] = {
         make_edit("      queue: max # Without this setting, a newer run cancels a run that is still queued.\n", ""),
         "waiting-run-dropped",
     ),
-    "a name that nobody owns": (
-        SETUP,
-        make_edit(" @ git+https://forge.example/mesh/chaos@" + "5" * 40, "==0.1.0"),
-        "unowned-install",
-    ),
-    "an action for an old Node.js": (
-        NIGHTLY,
-        make_edit(PINS["upload_artifact"].commit, "ea165f8d65b6e75b540449e92b4886f43607fa02"),
-        "old-runtime",
-    ),
     "Azure: one name for all attempts": (
         AZURE_NIGHTLY,
         make_edit("chaos-gate-$(System.StageAttempt)-$(System.JobAttempt)", "chaos-gate"),
         "name-used-twice",
-    ),
-    "Azure: a name that nobody owns": (
-        AZURE_SETUP,
-        make_edit(" @ git+https://forge.example/mesh/chaos@" + "5" * 40, ""),
-        "unowned-install",
     ),
     "no recovery": (NIGHTLY, make_edit("exec meshkit-chaos recover chaos-results", "echo recovered"), "not-always"),
     "recovery after success only": (
@@ -156,21 +124,10 @@ UNSAFE_EDITS: dict[str, tuple[str, Callable[[str], str], str]] = {
         make_edit("      - name: Upload the results\n        if: always()\n", "      - name: Upload the results\n"),
         "not-always",
     ),
-    "a tag": (NIGHTLY, make_edit(f"@{PINS['checkout'].commit} # {PINS['checkout'].version}", "@v7"), "unpinned-action"),
     "an input in a script": (ON_DEMAND, make_edit('<<< "$SCENARIOS"', '<<< "${{ inputs.scenarios }}"'), "script-injection"),
-    "a delivery that fails is green": (
-        NOTIFY,
-        make_edit("--history chaos-history\n      - name: Save", "--history chaos-history || true\n      - name: Save"),
-        "failure-tolerated",
-    ),
     "nobody minds whether people were told": (
         NOTIFY,
         make_edit("      - name: Send notifications\n", "      - name: Send notifications\n        continue-on-error: true\n"),
-        "failure-tolerated",
-    ),
-    "a watch that cannot be red": (
-        WATCH,
-        make_edit("exec meshkit-chaos notify watch", "! meshkit-chaos notify watch"),
         "failure-tolerated",
     ),
     "people are told of good nights only": (
@@ -206,13 +163,6 @@ UNSAFE_EDITS: dict[str, tuple[str, Callable[[str], str], str]] = {
     "Azure: a step may fail": (
         AZURE_STEPS,
         make_edit("    displayName: Run the scenarios\n", "    displayName: Run the scenarios\n    continueOnError: true\n"),
-        "failure-tolerated",
-    ),
-    "Azure: no set -e": (
-        AZURE_NIGHTLY,
-        lambda text: make_edit(
-            "          set -euo pipefail\n          # Pass the token", "          # Pass the token", last=True
-        )(text.partition("  - job: dashboard\n")[0]),
         "failure-tolerated",
     ),
     "Azure: no results, no matter": (
@@ -255,11 +205,11 @@ UNSAFE_EDITS: dict[str, tuple[str, Callable[[str], str], str]] = {
 
 @pytest.mark.parametrize("name", UNSAFE_EDITS)
 def test_each_unsafe_edit_is_found(name: str) -> None:
-    """Each edit of an earlier release's file triggers exactly one rule, at a valid position."""
+    """Each edit of an earlier release's file triggers exactly one rule besides that against scripts, at a valid position."""
     place, edit, rule = UNSAFE_EDITS[name]
     text = edit(render_earlier_pipelines()[place])
     problems = check_pipeline_text(text, place)
-    assert {what for _, _, what in problems} == {rule}
+    assert {what for _, _, what in problems} - {"not-plain-command"} == {rule}
     lines = text.split("\n")
     assert all(0 < line <= len(lines) and 0 < column <= len(lines[line - 1]) for line, column, _ in problems)
 
@@ -274,7 +224,7 @@ def test_every_rule_is_covered_by_an_edit() -> None:
 def test_position_inside_script_is_exact() -> None:
     """A problem has the line and column of the command itself, not of its step."""
     text = "on: push\njobs:\n  a:\n    steps:\n      - run: |\n          ls\n          cd x; meshkit-chaos judge out || true\n"
-    assert check_pipeline_text(text) == [(7, 17, "failure-tolerated")]
+    assert check_pipeline_text(text) == [(7, 17, "not-plain-command")]
 
 
 @pytest.mark.parametrize(
@@ -305,9 +255,9 @@ def test_steps_inside_of_azure_conditions_and_deployments_are_seen() -> None:
     """Problems are found under ``${{ if }}``, in a stage and in a deployment's life cycle hooks."""
     script = "meshkit-chaos gate check || true"
     wrapped = f"stages:\n- stage: a\n  jobs:\n  - job: b\n    steps:\n    - ${{{{ if c }}}}:\n      - bash: {script}\n"
-    assert [what for _, _, what in check_pipeline_text(wrapped)] == ["failure-tolerated"]
+    assert [what for _, _, what in check_pipeline_text(wrapped)] == ["not-plain-command"]
     deployment = f"jobs:\n- deployment: a\n  strategy:\n    runOnce:\n      deploy:\n        steps:\n        - bash: {script}\n"
-    assert [what for _, _, what in check_pipeline_text(deployment)] == ["failure-tolerated"]
+    assert [what for _, _, what in check_pipeline_text(deployment)] == ["not-plain-command"]
 
 
 def test_notify_step_in_same_job_needs_always() -> None:
@@ -318,24 +268,13 @@ def test_notify_step_in_same_job_needs_always() -> None:
     assert check_pipeline_text(job + "      if: success()\n") == [(7, 11, "not-told")]
 
 
-def test_notify_job_may_ignore_gate_unless_it_releases() -> None:
-    """A job may notify about a blocked build, but must not also release it."""
-    gate = "jobs:\n  gate:\n    steps:\n    - run: meshkit-chaos gate check\n"
-    steps = "    - run: pip install x\n    - run: meshkit-chaos notify send out\n"
-    tell = f"  tell:\n    needs: gate\n    if: always()\n    steps:\n{steps}"
-    assert check_pipeline_text(gate + tell) == []
-    assert [what for _, _, what in check_pipeline_text(gate + tell + "    - run: ./release.sh\n")] == ["gate-ignored"]
-
-
-def test_dashboard_job_may_fail_unless_it_judges_or_releases() -> None:
-    """A failed dashboard export need not fail the pipeline, but an evaluation or a release in the same job must."""
+def test_dashboard_job_may_fail_unless_it_judges() -> None:
+    """A failed dashboard export need not fail the pipeline, but an evaluation in the same job must."""
     job = "jobs:\n  gate:\n    steps:\n    - run: meshkit-chaos gate check\n  shown:\n    needs: gate\n    if: always()\n"
     job += "    continue-on-error: true\n    steps:\n    - run: meshkit-chaos history pull x\n"
     assert check_pipeline_text(job + "    - run: meshkit-chaos dashboard export site\n") == []
-    judging = "    - run: meshkit-chaos dashboard export site; meshkit-chaos judge x\n"
-    assert {what for _, _, what in check_pipeline_text(job + judging)} == {"failure-tolerated", "gate-ignored"}
-    released = "    - run: meshkit-chaos dashboard export site\n    - run: ./release.sh\n"
-    assert {what for _, _, what in check_pipeline_text(job + released)} == {"failure-tolerated", "gate-ignored"}
+    judging = "    - run: meshkit-chaos dashboard export site\n    - run: meshkit-chaos judge x\n"
+    assert {what for _, _, what in check_pipeline_text(job + judging)} == {"failure-tolerated"}
 
 
 def test_a_job_with_conditional_keys_is_seen() -> None:
@@ -345,7 +284,7 @@ def test_a_job_with_conditional_keys_is_seen() -> None:
     assert [what for _, _, what in check_pipeline_text(gate)] == ["gate-skipped"]
     assert check_pipeline_text(gate.replace("  steps:", "  condition: always()\n  steps:")) == []
     step = "steps:\n- bash: meshkit-chaos gate check || true\n  ${{ if c }}:\n    displayName: d\n"
-    assert [what for _, _, what in check_pipeline_text(step)] == ["failure-tolerated"]
+    assert [what for _, _, what in check_pipeline_text(step)] == ["not-plain-command"]
 
 
 def test_pipeline_without_meshkit_chaos_is_detected() -> None:

@@ -361,7 +361,7 @@ def test_check_exit_codes_and_positions(own_state: Path, capsys: pytest.CaptureF
     )
     capsys.readouterr()
     assert run(["pipelines", "check"]) == 1
-    assert "[MP101 failure-tolerated]" in capsys.readouterr().out
+    assert "[MP115 not-plain-command]" in capsys.readouterr().out
     assert run(["pipelines", "check", "--format", "json", ".github/workflows"]) == 1
     problem, edited = json.loads(capsys.readouterr().out)
     assert edited["rule"] == "MP135 edited-pipeline"
@@ -372,6 +372,24 @@ def test_check_exit_codes_and_positions(own_state: Path, capsys: pytest.CaptureF
     nightly.write_text("jobs: [")
     assert run(["pipelines", "check"]) == 4
     assert run(["pipelines", "check", "nowhere.yml"]) == 4
+
+
+@pytest.mark.parametrize("exists", [True, False])
+def test_init_rejects_a_subdirectory_of_the_repository(own_state, capsys, exists, golden) -> None:
+    """The CI system would never run the files. The hint's directory is accepted."""
+    subprocess.run(["git", "init", "-q"], check=True)
+    (own_state / ("services/store" if exists else "services")).mkdir(parents=True)
+    assert run([*INIT, "--dir", "services/store"]) == 4
+    assert capsys.readouterr().err == golden
+    assert list(own_state.rglob("chaos*")) == []
+    assert run([*INIT, "--dir", "."]) == 0
+
+
+@pytest.mark.parametrize(("options", "expected"), [([], "git:origin#chaos-history"), (["--history=s3://a/b"], "s3://a/b")])
+def test_new_project_file_names_the_history(own_state, options, expected) -> None:
+    """`history pull` then reads what the generated jobs store."""
+    assert run([*INIT, *options]) == 0
+    assert parse_pipeline_yaml((own_state / "chaos-project.yaml").read_text())["history"] == expected
 
 
 def test_check_does_not_pass_without_meshkit_chaos(own_state: Path) -> None:

@@ -15,6 +15,8 @@ from meshkit_chaos.cli.pipelines_init import init_command, regenerate_pipelines
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.project.lookup import find_project
+from meshkit_chaos.project.settings import ProjectSettings
 from meshkit_chaos.text_formatting import format_count
 
 FOUND, NOTHING_CHECKED = 1, 2
@@ -40,10 +42,11 @@ pipelines_command.add_command(init_command)
 )
 def check_command(paths: tuple[Path, ...], form: str) -> int:
     """Check pipeline definitions for steps that can hide a failure, releases that bypass the gate, and settings that do not fit
-    the policy or the project file. By default, the command checks the current repository.
+    the policy or the project file. By default, the command checks the current repository. List the jobs that publish a
+    release under `release_jobs` in chaos-project.yaml.
 
     Exits with code 0 if there are at most warnings, 1 if there are errors, 2 if no file calls meshkit-chaos, and 4 if a file
-    cannot be read.
+    cannot be read or the project file is invalid.
     """
     from meshkit_chaos.pipelines.false_green_checks import uses_meshkit_chaos  # noqa: PLC0415  # start-up time
     from meshkit_chaos.pipelines.job_classification import link_definitions  # noqa: PLC0415  # start-up time
@@ -52,11 +55,12 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
     from meshkit_chaos.pipelines.workflow_file_parser import read_definition  # noqa: PLC0415  # start-up time
     from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
 
+    project = find_project(Path())
     read: list[PipelineDefinition] = []
     problems: list[Problem] = []
     sources: dict[str, bytes] = {}
     unreadable = 0
-    for path in _find_pipeline_files(paths):
+    for path in _find_pipeline_files(paths, project):
         sources[str(path)] = _read_file(path)
         try:
             definition = read_definition(sources[str(path)], path=str(path))
@@ -66,7 +70,7 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
             continue
         read.append(definition)
     used = sum(map(uses_meshkit_chaos, link_definitions(read)))
-    problems += check_pipelines(read, regenerate_pipelines)
+    problems += check_pipelines(read, project, regenerate_pipelines)
     match form:
         case "json":
             click.echo(format_json([dataclasses.asdict(problem) for problem in problems]))
@@ -89,12 +93,12 @@ def check_command(paths: tuple[Path, ...], form: str) -> int:
     return 0
 
 
-def _find_pipeline_files(paths: tuple[Path, ...]) -> list[Path]:
-    """Expand files and directories into pipeline YAML files. Without paths, search the standard CI locations."""
+def _find_pipeline_files(paths: tuple[Path, ...], project: ProjectSettings) -> list[Path]:
+    """Expand files and directories into pipeline YAML files. Without paths, use the standard locations and the release jobs."""
     if not paths:
-        return sorted(
-            {path for platform in PLATFORMS.values() for pattern in platform.file_patterns for path in Path().glob(pattern)}
-        )
+        standard = (path for platform in PLATFORMS.values() for glob in platform.file_patterns for path in Path().glob(glob))
+        declared = (project.folder / release.file for release in project.release_jobs or ())
+        return sorted({path.resolve(): path for path in (*filter(Path.is_file, declared), *standard)}.values())
     found: list[Path] = []
     for path in paths:
         found += sorted([*path.glob("*.yml"), *path.glob("*.yaml")]) if path.is_dir() else [path]

@@ -12,7 +12,6 @@ from typing import Final
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.artifact_name_reuse_check import reused_artifact_names
-from meshkit_chaos.pipelines.condition_logic import is_always_true_text, requires_open_gate
 from meshkit_chaos.pipelines.gate_integrity_checks import find_ineffective_gates
 from meshkit_chaos.pipelines.job_classification import (
     ALWAYS,
@@ -23,18 +22,13 @@ from meshkit_chaos.pipelines.job_classification import (
     NOTIFY_COMMANDS,
     RUN_COMMANDS,
     always_runs,
-    as_warning,
     calls_of,
     has_critical_call,
     is_gate,
-    looks_like_release,
     node_position,
     only_exports_dashboard,
-    only_notifies,
-    only_stores_history,
     position_in_script,
     problem_at,
-    reports_with_gate,
     runs_command,
     sends_notifications,
     tool_calls,
@@ -42,8 +36,8 @@ from meshkit_chaos.pipelines.job_classification import (
 from meshkit_chaos.pipelines.lost_result_checks import find_lost_results
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep, scalar_text
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.script_injection_checks import find_untrusted_code
-from meshkit_chaos.pipelines.swallowed_exit_codes import find_swallowed_failures
+from meshkit_chaos.pipelines.script_injection_checks import find_script_injections
+from meshkit_chaos.pipelines.tool_calls import find_tool_calls, is_plain_command
 
 _ONLY_AFTER_SUCCESS: Final = re.compile(r"&&\s*(?:success\(\)|!\s*failure\(\)|job\.status\s*==\s*'success')")
 _UPLOAD_STEPS: Final = ("actions/upload-artifact", "PublishPipelineArtifact", "PublishBuildArtifacts", "PublishTestResults")
@@ -60,11 +54,11 @@ def find_pipeline_problems(definition: PipelineDefinition) -> tuple[Problem, ...
     The checks find places that hide a failure or that let untrusted code run.
     """
     found = [
+        *_find_scripts_around_calls(definition),
         *_find_tolerated_failures(definition),
         *_find_tolerated_missing_results(definition),
         *find_lost_results(definition),
         *_find_skippable_gates(definition),
-        *_find_ignored_gates(definition),
         *find_ineffective_gates(definition),
         *_find_skipped_cleanup(definition),
         *_find_skipped_reports(definition),
@@ -72,9 +66,20 @@ def find_pipeline_problems(definition: PipelineDefinition) -> tuple[Problem, ...
         *_find_skipped_dashboards(definition),
         *reused_artifact_names(definition),
         *PLATFORMS[definition.platform].find_specific_problems(definition),
-        *find_untrusted_code(definition),
+        *find_script_injections(definition),
     ]
     return tuple(sorted(set(found), key=lambda problem: (problem.line, problem.column, problem.rule)))
+
+
+def _find_scripts_around_calls(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find steps that call ``meshkit-chaos``, but are not one plain command."""
+    for script in (script for step in definition.steps() for script in step.scripts):
+        calls = find_tool_calls(scalar_text(script))
+        if calls and not is_plain_command(scalar_text(script)):
+            command = f"meshkit-chaos {calls[0].words.split()[0]}"
+            message = f"the step that calls `{command}` is not one plain command, so it may skip the call or hide its failure"
+            hint = "remove everything but the command and its arguments, and put other shell code in a step of its own"
+            yield problem_at(definition, position_in_script(definition, script, command), "not-plain-command", message, hint)
 
 
 def _find_tolerated_failures(definition: PipelineDefinition) -> Iterator[Problem]:
@@ -105,24 +110,6 @@ def _find_tolerated_failures(definition: PipelineDefinition) -> Iterator[Problem
                     f"`{key}` hides the failure of a step that runs scenarios or the gate",
                     "remove it",
                 )
-            yield from _find_swallowed_exit_codes(definition, step)
-
-
-def _find_swallowed_exit_codes(definition: PipelineDefinition, step: PipelineStep) -> Iterator[Problem]:
-    """Find calls of ``meshkit-chaos`` whose failure the step's shell script hides."""
-    assert step.script is not None
-    shell = step.shell.split(" ")[0]
-    if shell not in ("", "bash", "sh"):
-        return
-    errexit, pipefail = PLATFORMS[definition.platform].shell_options(step)
-    for found in find_swallowed_failures(scalar_text(step.script), errexit=errexit, pipefail=pipefail):
-        written = found.call.line.text[found.call.start :].split("  ")[0].rstrip()
-        position = position_in_script(
-            definition, step.script, f"meshkit-chaos {found.call.words}".rstrip() if found.call.words else written
-        )
-        yield problem_at(
-            definition, position, "failure-tolerated", f"`meshkit-chaos {found.call.words}`: {found.explanation}", found.fix
-        )
 
 
 def _find_tolerated_missing_results(definition: PipelineDefinition) -> Iterator[Problem]:
@@ -177,45 +164,6 @@ def _find_skippable_gates(definition: PipelineDefinition) -> Iterator[Problem]:
                 )
 
 
-def _find_ignored_gates(definition: PipelineDefinition) -> Iterator[Problem]:
-    """Find CI jobs that depend on the release gate's job, but can run even if the gate did not allow the release."""
-    for job in definition.jobs:
-        releases = looks_like_release(job)
-        gates = {one.id: one for one in definition.jobs if is_gate(one) or (releases and reports_with_gate(one))}
-        needed_gates = gates.keys() & set(job.needs)
-        if (
-            not needed_gates
-            or job.condition is None
-            or is_gate(job)
-            or only_notifies(job)
-            or only_exports_dashboard(job)
-            or only_stores_history(job)
-            or _deployed_dashboard(definition, job)
-        ):
-            continue
-        text = scalar_text(job.condition)
-        if not EVEN_AFTER_FAILURE.search(text) and "failure()" not in text:
-            continue
-        platform = PLATFORMS[definition.platform]
-        hint = _split_hint(definition, job) or platform.release_condition(job, gates)
-        named = all(re.search(rf"\b(?:needs|dependencies)\.{re.escape(gate)}\.result\b", text) for gate in needed_gates)
-        if not named or (releases and not all(requires_open_gate(text, gate) for gate in needed_gates)):
-            message = f"{job.id} runs regardless of the result of {', '.join(sorted(needed_gates))}"
-            if "needs." in text and is_always_true_text(text):
-                message += ", because text or a line break outside `${{ }}` makes its condition always true"
-            problem = problem_at(definition, node_position(job.condition), "gate-ignored", message, hint)
-            # Existing Azure pipelines may clean up after the gate's template, and must keep passing the check.
-            yield as_warning(problem, unless=releases or any(gates[one].node.child("template") is None for one in needed_gates))
-        elif not all(
-            f"needs.{gate}.outputs.open" in text for gate in needed_gates if platform.can_succeed_undecided(gates[gate])
-        ):
-            message = f"{job.id} also runs when {min(needed_gates)} did not reach a decision"
-            yield problem_at(definition, node_position(job.condition), "gate-ignored", message, hint)
-        elif any(re.search(rf"needs\.{re.escape(gate)}\.outputs\.open(?:\w|\s*==\s*true)", text) for gate in needed_gates):
-            message = f"{job.id} never runs, because the gate's output is named open and has the text 'true'"
-            yield problem_at(definition, node_position(job.condition), "release-skipped", message, hint)
-
-
 def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find jobs that run scenarios but do not always roll back faults and upload results afterwards."""
     key, always = PLATFORMS[definition.platform].condition_key, PLATFORMS[definition.platform].always
@@ -228,7 +176,7 @@ def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
         later = job.steps[job.steps.index(running[0]) + 1 :]
         recover = "ci recover" if runs_command(job, "ci run") else "recover OUT"
         recoveries = [call for step in later for call in tool_calls(step) if call.is_command("recover", "ci recover")]
-        if all("--persistent" in call.arguments for call in recoveries):
+        if all("--persistent" in call.words for call in recoveries):
             yield problem_at(
                 definition,
                 node_position(running[0].node),
@@ -252,18 +200,6 @@ def _find_skipped_cleanup(definition: PipelineDefinition) -> Iterator[Problem]:
                 )
 
 
-def _split_hint(definition: PipelineDefinition, job: Job) -> str:
-    """Return the hint for a job after the gate that both releases and reports, because no condition suits both. Else ""."""
-    after_gate = any(is_gate(other) and other.id in job.needs for other in definition.jobs)
-    calls = calls_of(job, *NOTIFY_COMMANDS, *DASHBOARD_COMMANDS, "ci report")
-    if not after_gate or not calls or only_notifies(job) or only_exports_dashboard(job):
-        return ""
-    platform = PLATFORMS[definition.platform]
-    command = " ".join(calls[0][1].words.split()[:2])
-    condition = platform.release_condition(job, {one.id: one for one in definition.jobs if is_gate(one)})
-    return f"move `{command}` to a separate job with `{platform.always}`, and give {job.id} `{condition}`"
-
-
 def _find_skipped_reports(definition: PipelineDefinition) -> Iterator[Problem]:
     """Find ``ci report`` jobs that are skipped after a failure, so that only passes reach the history."""
     platform = PLATFORMS[definition.platform]
@@ -274,7 +210,7 @@ def _find_skipped_reports(definition: PipelineDefinition) -> Iterator[Problem]:
         if job.needs and (not EVEN_AFTER_FAILURE.search(text) or _requires_success(definition, text)):
             position = job.position if job.condition is None else node_position(job.condition)
             message = f"the results are neither stored nor reported when {', '.join(job.needs)} fails"
-            yield problem_at(definition, position, "not-always", message, _split_hint(definition, job) or platform.always)
+            yield problem_at(definition, position, "not-always", message, platform.always)
         yield from _find_skipped_notify_steps(definition, job, platform.condition_key)
 
 
@@ -296,13 +232,12 @@ def _find_skipped_notifications(definition: PipelineDefinition) -> Iterator[Prob
     for job in definition.jobs:
         if not sends_notifications(job) or scalar_text(job.node.child("template")):
             continue  # Azure's template has its own condition
-        hint = _split_hint(definition, job) or always
         if job.condition is None and job.needs:
             message = f"no notification is sent when {', '.join(job.needs)} fails"
-            yield problem_at(definition, job.position, "not-told", message, hint)
+            yield problem_at(definition, job.position, "not-told", message, always)
         elif job.condition is not None and not EVEN_AFTER_FAILURE.search(scalar_text(job.condition)):
             message = f"`{key}` prevents notifications after a failure"
-            yield problem_at(definition, node_position(job.condition), "not-told", message, hint)
+            yield problem_at(definition, node_position(job.condition), "not-told", message, always)
         yield from _find_skipped_notify_steps(definition, job, key)
 
 
@@ -345,7 +280,7 @@ def _find_skipped_dashboards(definition: PipelineDefinition) -> Iterator[Problem
         if job.condition is None or not EVEN_AFTER_FAILURE.search(scalar_text(job.condition)):
             message = f"the dashboard is not updated when {', '.join(job.needs)} fails"
             also = f" && needs.{deploys}.result == 'success'" if deploys else ""
-            yield problem_at(definition, position, "not-shown", message, _split_hint(definition, job) or always + also)
+            yield problem_at(definition, position, "not-shown", message, always + also)
 
 
 def _deployed_dashboard(definition: PipelineDefinition, job: Job) -> str:

@@ -11,16 +11,14 @@ from meshkit_chaos.pipelines.job_classification import (
     EVEN_AFTER_FAILURE,
     GATE_COMMANDS,
     GATE_FILE,
+    GITLAB_GATE_JOB,
     as_warning,
-    called_file,
     calls_of,
     is_gate,
-    mentions,
     nested_entries,
     node_position,
     position_in_script,
     problem_at,
-    reports_with_gate,
     runs_command,
     transitive_needs,
 )
@@ -31,13 +29,8 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
     node_at,
     scalar_text,
 )
-from meshkit_chaos.pipelines.swallowed_exit_codes import can_be_bypassed, logical_lines
 
-_GATE_JOB: Final = re.compile(r"(?:chaos[-_])?(?:release[-_])?gate")
 _GENERATED_FILE: Final = re.compile(r"chaos-(?:release-gate|nightly)\.ya?ml")
-_WRAPPER: Final = re.compile(
-    r"^\s*(?:exec\s+)?(?:(?:make|just|task|npm|bash|sh|tox|nox)\s|[\w.]+/|python3? \S+\.py|\"?\$\S+ (?:gate|ci) )"
-)
 _TESTED_REF: Final = re.compile(
     r"\b(?:github[._](?:sha|ref|ref_name|head_ref)|pull_request\.head|workflow_run\.head_\w+|build[._]source(?:version|branch\w*)"
     r"|pullrequest[._]source\w+|ci_commit_(?:sha|short_sha|ref_name|ref_slug|branch|tag)|ci_merge_request_source_\w+)\b",
@@ -63,37 +56,19 @@ def _is_standard_job(definition: PipelineDefinition, job: Job) -> bool:
 
 
 def _find_removed_gate(definition: PipelineDefinition) -> Iterator[Problem]:
-    """Report a file without a gate command, if the file's name or one of its jobs shows that it should have one."""
-    jobs = [
-        job
-        for job in definition.jobs
-        if (_GATE_JOB.fullmatch(job.id) or node_at(job.node, "outputs", "open") is not None)
-        and (job.id.startswith("chaos") or mentions(definition, job, "chaos-setup"))
-        and not reports_with_gate(job)
-        and (job.steps or called_file(job))  # on GitLab, a job without a script amends an included job
-    ]
-    if not jobs and GATE_FILE.search(definition.path):
-        jobs = list(definition.jobs[-1:])
-    for job in jobs:
-        lines = [line.text for step in job.steps for line in logical_lines(scalar_text(step.script))]
-        included = [called_file(job), *(step.text("uses") or step.text("template") for step in job.steps)]
-        indirect = any(map(_WRAPPER.match, lines)) or any(
-            name and not re.search("^actions/|chaos-setup", name) for name in included
-        )
+    """Report the generated gate file without a gate command, or a GitLab job that replaces the generated gate's script."""
+    jobs = [job for job in definition.jobs if job.id == GITLAB_GATE_JOB and job.node.child("script") is not None]
+    for job in definition.jobs[-1:] if GATE_FILE.search(definition.path) else jobs:
         message = "no job in this file runs `meshkit-chaos ci gate` or `gate check`, so nothing blocks a release"
-        problem = problem_at(definition, job.position, "gate-missing", message, _RESTORE.format(platform=definition.platform))
-        yield as_warning(problem, unless=not indirect)
+        yield problem_at(definition, job.position, "gate-missing", message, _RESTORE.format(platform=definition.platform))
 
 
 def _find_bypasses(definition: PipelineDefinition, job: Job) -> Iterator[Problem]:
-    """Find a gate command that its script, or an Azure template expression, can skip."""
+    """Find a gate command that an Azure template expression can leave out."""
     calls = calls_of(job, *GATE_COMMANDS)
     optional = [node for key, node in nested_entries(job.node) if re.match(r"\$\{\{\s*(?:if|else)", key)]
-    if calls and all(step.node in optional or can_be_bypassed(call, scalar_text(step.script)) for step, call in calls):
-        message, hint = (
-            "the job can skip the gate command",
-            "remove the condition around the command, and any `exit 0` before it",
-        )
+    if calls and all(step.node in optional for step, _ in calls):
+        message, hint = "the job can skip the gate command", "remove the condition around the step"
         problem = problem_at(definition, node_position(calls[0][0].node), "gate-missing", message, hint)
         yield as_warning(problem, unless=len(calls) == 1 and _is_standard_job(definition, job))  # or one call in each branch
 
@@ -132,7 +107,7 @@ def _find_untrusted_refs(definition: PipelineDefinition, job: Job) -> Iterator[P
             message = "without --policy-ref, `gate check` trusts the policy in the working tree"
         else:
             continue
-        position = position_in_script(definition, step.script or step.node, option if values else "gate check")
+        position = position_in_script(definition, step.scripts[0], option if values else "gate check")
         problem = problem_at(
             definition, position, "untrusted-policy", message, f"name the protected branch: `{option} {example}`"
         )
@@ -140,13 +115,12 @@ def _find_untrusted_refs(definition: PipelineDefinition, job: Job) -> Iterator[P
 
 
 def _expand_variables(text: str, definition: PipelineDefinition, job: Job, step: PipelineStep) -> str:
-    """Replace variables with the values that the script, the step, the job or the file assigns to them."""
+    """Replace variables with the values that the step, the job or the file assigns to them."""
 
     def value_of(found: re.Match[str]) -> str:
-        assigned = re.findall(rf"(?m)^\s*(?:export )?{found[1]}=(.*)", scalar_text(step.script))
         scopes = (
             node_at(node, key, found[1]) for node in (step.node, job.node, definition.root) for key in ("env", "variables")
         )
-        return next(filter(None, (*assigned[-1:], *map(scalar_text, scopes))), found[0])
+        return next(filter(None, map(scalar_text, scopes)), found[0])
 
     return re.sub(r"\$(?:\{\{\s*env\.|[{(])?(\w+)", value_of, text)

@@ -15,7 +15,6 @@ from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.job_classification import as_warning, node_position, problem_at
 from meshkit_chaos.pipelines.parsed_workflow_model import PipelineDefinition, list_items, scalar_text
 from meshkit_chaos.pipelines.platforms.gitlab_yaml import entries
-from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 _FREE_KEY: Final = re.compile(
@@ -40,9 +39,8 @@ class _Edit(NamedTuple):
     fix: str
 
 
-def find_unsupported_edits(definition: PipelineDefinition, generated: str) -> Iterator[Problem]:
-    """Find the keys and steps in which a file differs from the ``generated`` text. Comments and layout do not count."""
-    expected = read_definition(generated.encode(), path=definition.path)
+def find_unsupported_edits(definition: PipelineDefinition, expected: PipelineDefinition) -> Iterator[Problem]:
+    """Find the keys and steps in which a file differs from the ``expected`` one. Comments and layout do not count."""
     own_jobs = {f".{job.id}" for job in definition.jobs if expected.root.child(job.id) is None}
     for edit in _compare(expected.root, definition.root, "", node_position(definition.root)):
         if edit.path not in own_jobs:

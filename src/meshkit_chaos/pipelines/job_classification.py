@@ -14,14 +14,14 @@ from typing import Final
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.lint_rule_catalogue import RULES
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep, scalar_text
-from meshkit_chaos.pipelines.swallowed_exit_codes import ToolCall, find_tool_calls, logical_lines
+from meshkit_chaos.pipelines.tool_calls import ToolCall, find_tool_calls
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 ALWAYS: Final = re.compile(r"\balways\(\)")
 EVEN_AFTER_FAILURE: Final = re.compile(r"\balways\(\)|!\s*cancelled\(\)|\bsucceededOrFailed\(\)")
 GATE_FILE: Final = re.compile(r"chaos-release-gate\.ya?ml")
+GITLAB_GATE_JOB: Final = "chaos-release-gate"
 _NOTIFY_FILE: Final = re.compile(r"chaos-tell\.ya?ml")
-_INSTALL: Final = re.compile(r"\binstall\b")
 _ENTERPRISE_ARTIFACT_ACTION: Final = re.compile(r"actions/(?:up|down)load-artifact@.*\bv3\b")
 """github.com rejects this version, and an Enterprise Server supports no newer one."""
 DEPLOY_PAGES: Final = "actions/deploy-pages@"
@@ -31,23 +31,11 @@ RUN_COMMANDS: Final = ("run", "ci run")
 NOTIFY_COMMANDS: Final = ("notify send", "ci notify", "ci watch")
 HISTORY_JOB_COMMANDS: Final = ("ci report", "ci gate", "ci notify", "ci watch", "ci dashboard", "ci comment")
 USER_CODE_COMMANDS: Final = ("ci run", "ci check", "ci compare", "ci bisect", "ci recover")
-_RELEASE_WORDS: Final = frozenset({"release", "publish", "deploy", "ship", "promote"})
-_OTHER_PURPOSE: Final = re.compile(
-    r"docs?|documentation|pages|site|dashboard|notes|changelog|draft(?:er)?|please|preview|staging|dev|snapshot|tests?|coverage"
-    r"|results|report|notify|tell|gate|check|lint|prepare|build"
-)
-_RELEASE_STEP: Final = re.compile(
-    r"\b(?:(?:npm|pnpm|yarn|cargo|poetry|uv) publish|twine upload|(?:nuget|gem|helm) push|gh release (?:create|upload)"
-    r"|(?:docker|podman|buildah) (?:(?:image |manifest |compose )?push|build.* --push(?!\S))"
-    r"|goreleaser release|mvn deploy|(?:make|just) (?:release|publish|deploy)(?!\S))"
-    r"|(?:^|[;&|])\s*(?:(?:exec|bash|sh|python3?)\s+)?[\w./-]*\b(?:release|publish|deploy)(?:\.\w+)?(?!\S)"
-    r"|(?:action-gh-release|gh-action-pypi-publish|create-release|GitHubRelease)@"
-)
 
 
 def tool_calls(step: PipelineStep) -> tuple[ToolCall, ...]:
     """Return the calls of ``meshkit-chaos`` in a step's script."""
-    return tuple(find_tool_calls(scalar_text(step.script)))
+    return tuple(call for script in step.scripts for call in find_tool_calls(scalar_text(script)))
 
 
 def has_critical_call(step: PipelineStep) -> bool:
@@ -100,7 +88,7 @@ def is_gate(job: Job) -> bool:
 
 def reports_with_gate(job: Job) -> bool:
     """Return whether a job runs ``ci report`` in the form that fails if the gate is closed."""
-    return any(not re.search("--no-gate|--store-only", call.arguments) for _, call in calls_of(job, "ci report"))
+    return any(not re.search("--no-gate|--store-only", call.words) for _, call in calls_of(job, "ci report"))
 
 
 def link_definitions(definitions: Sequence[PipelineDefinition]) -> tuple[PipelineDefinition, ...]:
@@ -191,73 +179,26 @@ def always_runs(condition: YamlNode) -> bool:
     return EVEN_AFTER_FAILURE.fullmatch(text) is not None
 
 
-def only_notifies(job: Job) -> bool:
-    """Return whether a CI job only sends notifications, and has no other script that appears to publish a release."""
-    return (sends_notifications(job) or runs_command(job, "ci report", "ci comment")) and _releases_nothing(job)
-
-
 def only_exports_dashboard(job: Job) -> bool:
-    """Return whether a CI job only exports the dashboard.
-
-    Such a job runs no scenarios or checks, and has no other script that appears to publish a release.
-    """
+    """Return whether a CI job exports the dashboard, and runs no scenarios or checks."""
     critical = [
         call for step in job.steps for call in tool_calls(step) if call.is_critical and not call.is_command("history pull")
     ]
-    return runs_command(job, *DASHBOARD_COMMANDS) and _releases_nothing(job) and not critical
+    return runs_command(job, *DASHBOARD_COMMANDS) and not critical
 
 
-def only_stores_history(job: Job) -> bool:
-    """Return whether a job does nothing but add to the history, for example the gate's decision."""
-    calls = [call for step in job.steps for call in tool_calls(step)]
-    return (
-        bool(calls)
-        and all(call.is_command("history import") or call.is_command("history push") for call in calls)
-        and _releases_nothing(job)
-    )
-
-
-def _releases_nothing(job: Job) -> bool:
-    """Return whether the job's own scripts, if it has any besides installation, do not appear to publish a release."""
-    scripts = [step for step in job.steps if step.script is not None]
-    return all(tool_calls(step) or _is_install_step(step) for step in scripts) or not looks_like_release(job)
-
-
-def looks_like_release(job: Job) -> bool:
-    """Guess from a job's name and steps whether it publishes a release."""
-    return is_release_name(job.id) or any(map(is_release_step, job.steps))
-
-
-def is_release_name(name: str) -> bool:
-    """Return whether a name suggests a release, as ``publish-npm`` does and ``publish-docs`` does not."""
-    return not _RELEASE_WORDS.isdisjoint(_name_words(name)) and not names_other_purpose(name)
-
-
-def names_other_purpose(name: str) -> bool:
-    """Return whether a name suggests work that needs no gate, such as documentation or a staging deployment."""
-    return any(map(_OTHER_PURPOSE.fullmatch, _name_words(name)))
-
-
-def _name_words(name: str) -> list[str]:
-    return [word.lower() for word in re.findall(r"[A-Z]?[a-z]+|[A-Z]+", name)]
-
-
-def is_release_step(step: PipelineStep) -> bool:
-    """Return whether a step uses a well-known command or action for publishing."""
-    lines = (step.text("uses"), step.text("task"), *(line.text for line in logical_lines(scalar_text(step.script))))
-    return any(map(is_release_command, lines))
-
-
-def is_release_command(line: str) -> bool:
-    """Return whether a line of a script, or the name of an action, is a well-known way to publish."""
-    return _RELEASE_STEP.search(line) is not None and not re.search(r"--dry-run|^\s*echo\b[^;&|]*$", line)
+def split_condition(text: str, separator: str) -> list[str]:
+    """Split a condition at each separator that is outside parentheses and quotes. The parts have no white space."""
+    text = "".join(text.split())
+    parts, start, depth = [], 0, 0
+    for token in re.finditer(rf"'[^']*'|[()]|{re.escape(separator)}", text):
+        depth += {"(": 1, ")": -1}.get(token[0], 0)
+        if token[0] == separator and not depth:
+            parts.append(text[start : token.start()])
+            start = token.end()
+    return [*parts, text[start:]]
 
 
 def sends_notifications(job: Job) -> bool:
     """Return whether a job runs a notification command or calls the generated notification pipeline."""
     return runs_command(job, *NOTIFY_COMMANDS) or _NOTIFY_FILE.search(called_file(job)) is not None
-
-
-def _is_install_step(step: PipelineStep) -> bool:
-    """Return whether a CI step appears to install something, judging by its name or its script."""
-    return "Install" in (step.text("name"), step.text("displayName")) or _INSTALL.search(scalar_text(step.script)) is not None

@@ -1,6 +1,6 @@
 """The rules of `pipelines check`, which cover hidden failures, untrusted code, and lost results or releases.
 
-Each rule has a name, a reason that is shown to users, and an id that is never reused.
+Each rule has a name, a reason that is shown to users, and an id that is never reused. MP106, MP113 and MP114 are retired.
 """
 
 from __future__ import annotations
@@ -38,17 +38,12 @@ _TABLE: Final = (
     PipelineRule(
         "MP104",
         "gate-ignored",
-        "A job that depends on the gate runs regardless of the gate's decision.",
+        "A release job depends on the gate, but can run although the gate has failed.",
     ),
     PipelineRule(
         "MP105",
         "not-always",
         "The rollback or the upload of results is skipped after a failure or a cancellation, which is when it is needed.",
-    ),
-    PipelineRule(
-        "MP106",
-        "unpinned-action",
-        "An action that is referenced by a tag or branch can be changed by its owner at any time. Only a commit hash is fixed.",
     ),
     PipelineRule(
         "MP107",
@@ -83,16 +78,9 @@ _TABLE: Final = (
         "Only one job can wait in a concurrency group. A third job cancels the waiting one, whose results are lost.",
     ),
     PipelineRule(
-        "MP113",
-        "unowned-install",
-        "The name meshkit-chaos is not registered on the public package indexes. Anyone who registers it could run code in "
-        "this job.",
-    ),
-    PipelineRule(
-        "MP114",
-        "old-runtime",
-        "The action uses a Node.js version that GitHub has deprecated. Every job shows a warning, which will later become an "
-        "error.",
+        "MP115",
+        "not-plain-command",
+        "Shell code around a call of meshkit-chaos can skip the call or hide its exit code.",
     ),
     PipelineRule(
         "MP120",
@@ -107,13 +95,15 @@ _TABLE: Final = (
     PipelineRule(
         "MP122",
         "release-ungated",
-        "A job appears to publish a release, but does not depend on the gate.",
+        "A release job does not wait for the gate, or checks out another commit than the gated one.",
     ),
     PipelineRule(
         "MP123",
         "privileged-run",
         "The code under test can change the history or read the secret of a notification channel.",
     ),
+    PipelineRule("MP124", "unknown-release-job", "A declared release job does not exist, so the real one is not checked."),
+    PipelineRule("MP125", "undeclared-release-jobs", "Only the release jobs that the project file lists can be checked."),
     PipelineRule(
         "MP130",
         "schedule-mismatch",

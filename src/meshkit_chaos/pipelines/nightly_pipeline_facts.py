@@ -23,7 +23,7 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
     scalar_text,
 )
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.swallowed_exit_codes import ToolCall
+from meshkit_chaos.pipelines.tool_calls import ToolCall
 
 
 @dataclass(frozen=True, slots=True)

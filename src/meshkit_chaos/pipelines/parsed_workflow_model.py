@@ -16,13 +16,11 @@ from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 class PipelineStep:
     """One step of a pipeline job.
 
-    ``script`` is the YAML node of its script, if it has one. ``shell`` is the shell that the step or a default specifies, or
-    empty.
+    ``scripts`` has the YAML node of its script, if it has one. On GitLab, it has each item of a list such as ``script``.
     """
 
     node: YamlNode
-    script: YamlNode | None = None
-    shell: str = ""
+    scripts: tuple[YamlNode, ...] = ()
 
     def child(self, *parts: str) -> YamlNode | None:
         """Return the YAML node at this path of keys within the step, or None."""

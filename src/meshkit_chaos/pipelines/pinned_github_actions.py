@@ -32,13 +32,3 @@ _TABLE: Final = (
 )
 PINS: Final = MappingProxyType({pin.action.partition("/")[2].replace("-", "_"): pin for pin in _TABLE})
 """The pinned actions by the name that templates use, such as ``checkout`` or ``setup_python``."""
-
-DEPRECATED_COMMITS: Final = frozenset(
-    {
-        "ea165f8d65b6e75b540449e92b4886f43607fa02",
-        "d3f86a106a0bac45b974a628896c90dbdf5c8093",
-        "7b1f4a764d45c48632c6b24a0339c27f5614fb0b",
-        "d6db90164ac5ed86f2b6aed7e0febac5b3c0c03e",
-    }
-)
-"""Action commits in older generated workflows that need a Node.js version that GitHub has deprecated."""

@@ -175,7 +175,7 @@ def _find_digest_mismatches(definitions: Sequence[PipelineDefinition], policy: P
             key = "with" if job.node.child("uses") is not None else "parameters"
             given, addition = bool(scalar_text(node_at(job.node, key, "digest")).strip()), f"`{key}: {{digest: tested}}`"
         elif calls and not mentions(definition, job, "CHAOS_DIGEST") and not PLATFORMS[definition.platform].single_pipeline:
-            given, addition = any("--digest" in call.arguments for call in calls), "`--digest FILE`"
+            given, addition = any("--digest" in call.words for call in calls), "`--digest FILE`"
         else:
             continue
         if given != (policy.match == "digest"):

@@ -105,7 +105,7 @@ def _find_missing_files(definitions: Sequence[PipelineDefinition], project: Proj
 def _find_rejected_commands(definitions: Sequence[PipelineDefinition], project: ProjectSettings) -> Iterator[Problem]:
     """Find environments whose runs need ``--allow-commands``, if no scenario job passes that option."""
     calls = [call for one in definitions for job in one.jobs for _, call in calls_of(job, "ci run")]
-    if not calls or any("--allow-commands" in call.arguments for call in calls):
+    if not calls or any("--allow-commands" in call.words for call in calls):
         return
     for name in nightly_environments(project):
         path = project.folder / name

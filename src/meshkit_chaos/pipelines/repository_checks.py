@@ -16,8 +16,8 @@ from meshkit_chaos.pipelines.job_classification import calls_of, link_definition
 from meshkit_chaos.pipelines.parsed_workflow_model import PipelineDefinition
 from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, find_unrun_scenarios, read_project_policy
 from meshkit_chaos.pipelines.project_fit_checks import find_project_mismatches
-from meshkit_chaos.pipelines.ungated_release_check import find_ungated_releases
-from meshkit_chaos.project.lookup import find_project
+from meshkit_chaos.pipelines.release_jobs import find_missing_declaration, find_ungated_releases
+from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 
 _SILENCEABLE_ERRORS: Final = ("MP122", "MP134")
@@ -27,22 +27,26 @@ Regenerate = Callable[[str, ProjectSettings], Mapping[str, str]]
 """Returns the text of each file that ``pipelines init`` would overwrite, given a platform's name and the project."""
 
 
-def check_pipelines(definitions: Sequence[PipelineDefinition], regenerate: Regenerate) -> list[Problem]:
-    """Return the problems within each file, between the files, and with the project of the working directory."""
+def check_pipelines(
+    definitions: Sequence[PipelineDefinition], project: ProjectSettings, regenerate: Regenerate
+) -> list[Problem]:
+    """Return the problems within each file, between the files, and with the project."""
     linked = link_definitions(definitions)
     problems = [problem for definition in linked for problem in find_pipeline_problems(definition)]
-    problems += find_ungated_releases(linked)
+    own = [one for one in linked if Path(one.path).resolve().is_relative_to(project.folder.resolve())]
+    generated: dict[str, PipelineDefinition] = {}
     try:
-        project = find_project(Path())
-        own = [one for one in linked if Path(one.path).resolve().is_relative_to(project.folder.resolve())]
         problems += find_project_mismatches(own, project)
         if policy := read_project_policy(project):
             problems += find_policy_mismatches(own, project, policy)
         # Pipelines that lag behind the project file differ in many places, and already have the hint to generate them again.
         if project.found and all(_is_silenced(one) for one in problems if Path(one.path).name == PROJECT_FILE):
-            problems += _find_edits(own, project, regenerate)
+            generated = dict(_generate_again(own, project, regenerate))
     except (ChaosError, OSError):
         logger.warning("the pipelines were not compared with the project, whose files have errors; run `meshkit-chaos lint`")
+    problems += (edit for one in own if one.path in generated for edit in find_unsupported_edits(one, generated[one.path]))
+    problems += find_ungated_releases(linked, project)
+    problems += find_missing_declaration(own, project, generated)
     kept = [problem for problem in dict.fromkeys(problems) if problem.severity == "error" or not _is_silenced(problem)]
     if any(calls_of(job, "ci gate") for one in linked for job in one.jobs):  # older pipelines must keep passing the check
         return [
@@ -51,10 +55,10 @@ def check_pipelines(definitions: Sequence[PipelineDefinition], regenerate: Regen
     return kept
 
 
-def _find_edits(
+def _generate_again(
     definitions: Sequence[PipelineDefinition], project: ProjectSettings, regenerate: Regenerate
-) -> Iterator[Problem]:
-    """Find unsupported edits in those of the files that are generated."""
+) -> Iterator[tuple[str, PipelineDefinition]]:
+    """Yield the path of each generated file, with what ``pipelines init`` would write there."""
     for platform in dict.fromkeys(one.platform for one in definitions):
         try:
             texts = {(project.folder / name).resolve(): text for name, text in regenerate(platform, project).items()}
@@ -63,7 +67,7 @@ def _find_edits(
             continue
         for definition in definitions:
             if text := texts.get(Path(definition.path).resolve()):
-                yield from find_unsupported_edits(definition, text)
+                yield definition.path, read_definition(text.encode(), path=definition.path)
 
 
 def check_required_scenarios(project: ProjectSettings) -> tuple[Problem, ...]:

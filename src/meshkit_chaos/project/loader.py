@@ -12,7 +12,7 @@ from cronsim import CronSim, CronSimError
 from msgspec import structs
 
 from meshkit_chaos.project.cluster_list import build_cluster, lint_clusters
-from meshkit_chaos.project.settings import ProjectSettings, is_database, is_remote
+from meshkit_chaos.project.settings import ProjectSettings, ReleaseJob, is_database, is_remote
 from meshkit_chaos.project.yaml_keys import ProjectText
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
@@ -40,6 +40,9 @@ def load_project(data: bytes, *, path: str) -> LoadResult[ProjectSettings]:
     if text is not None:
         clusters = tuple(map(build_cluster, text.clusters or ()))
         project = build_value(ProjectSettings, text, found=True, folder=Path(path).parent, clusters=clusters)
+        if text.release_jobs is not None:
+            jobs = tuple(ReleaseJob(file=entry.file, job=entry.job) for entry in text.release_jobs)
+            project = structs.replace(project, release_jobs=jobs)
         at = Location(findings, ())
         lint_clusters(text.clusters or [], at=at.child("clusters"))
         _lint_jobs(project, at=at)

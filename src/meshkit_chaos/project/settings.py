@@ -32,6 +32,13 @@ class Cluster(Struct, frozen=True, kw_only=True, omit_defaults=True):
     secret_files: tuple[str, ...] = ()
 
 
+class ReleaseJob(Struct, frozen=True, kw_only=True):
+    """A CI job that publishes a release: its pipeline file, and its id in that file."""
+
+    file: str
+    job: str
+
+
 class ProjectSettings(Struct, frozen=True, kw_only=True):
     """The content of a project file. ``project/yaml_keys.py`` describes the fields.
 
@@ -56,6 +63,8 @@ class ProjectSettings(Struct, frozen=True, kw_only=True):
     spread: Duration = Duration.parse("10s")
     control: bool = False
     simulated: str = ""
+    release_jobs: tuple[ReleaseJob, ...] | None = None
+    """None if the key is missing. An empty tuple states that no job releases."""
 
     @property
     def scenario_file(self) -> Path:

@@ -12,6 +12,13 @@ from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 
+class ReleaseJobText(StrictModel):
+    """A CI job that publishes a release."""
+
+    file: Line = required_key("The pipeline file that defines the job.", examples=[".github/workflows/release.yml"])
+    job: Line = required_key("The job's id in that file, not its display name.", examples=["release"])
+
+
 class ProjectText(StrictModel):
     """The settings that all commands and CI jobs of a project share. Paths are relative to this file."""
 
@@ -75,4 +82,8 @@ class ProjectText(StrictModel):
     )
     simulated: Line | None = optional_key(
         "A simulated environment in which each pull request runs the default scenario file.", ProjectSettings.simulated
+    )
+    release_jobs: list[ReleaseJobText] | None = optional_key(
+        "The CI jobs that publish a release. `pipelines check` verifies that a closed gate stops each of them. An empty list "
+        "states that no job releases."
     )

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
 
 from meshkit_chaos.errors import Problem, UsageError
 from meshkit_chaos.pipelines.deployment_approver_lookup import azure_approver, query_azure_approval
+from meshkit_chaos.pipelines.job_classification import nested_entries, split_condition
 from meshkit_chaos.pipelines.parsed_workflow_model import (
     Job,
     PipelineDefinition,
@@ -35,21 +38,30 @@ class Azure(CiPlatform):
             path=path, platform=self.name, reusable=True, jobs=tuple(_parse_jobs(root)), root=root, lines=lines
         )
 
-    def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
-        """Return whether a step's script runs with ``errexit`` and with ``pipefail``. Azure sets neither."""
-        return False, False
-
     def find_specific_problems(self, definition: PipelineDefinition) -> tuple[Problem, ...]:
         """Return no problems, because there are no pipeline checks that apply only to Azure."""
         return ()
 
-    def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
-        """Return the ``condition:`` line that runs ``job`` only if the release gate job that it depends on succeeded."""
-        return f"condition: eq(dependencies.{min(gates.keys() & set(job.needs))}.result, 'Succeeded')"
+    def required_jobs(self, definition: PipelineDefinition, job: Job) -> Iterable[str]:
+        """Return the dependencies whose success the job's condition requires, and the jobs of the stages that it requires."""
+        stages = _stages(definition.root)
+        previous = {second: (first,) for first, second in pairwise(stages)}
+        reached = [_stage_of(definition, job)]
+        for name in reached:
+            required = _required(stages[name], default=previous.get(name, ())) if name in stages else []
+            reached += [other for other in required if other not in reached]
+        earlier = (other.id for other in definition.jobs if _stage_of(definition, other) in reached[1:])
+        return (*_required(job.node), *earlier)
 
-    def can_succeed_undecided(self, gate: Job) -> bool:
-        """Return False, because on Azure a release gate job cannot succeed without having reached a decision."""
-        return False
+    def release_hint(self, definition: PipelineDefinition, job: Job, gate: str | None) -> str:
+        """Return the ``dependsOn`` and the condition of a release job, or of its stage if the gate is in another stage."""
+        stage = next((_stage_of(definition, other) for other in definition.jobs if other.id == gate), "")
+        if stage and stage != _stage_of(definition, job):
+            return f"add {stage} to the `dependsOn` of the job's stage, and give that stage `condition: succeeded()`"
+        template = os.path.relpath(self.templates["release-gate.yml.j2"], Path(definition.path).parent)
+        first = "" if gate else f"add the job `- template: {template}`, and "
+        needs = ", ".join(dict.fromkeys((*job.needs, gate or "chaos_release_gate")))
+        return f"{first}give {job.id} `dependsOn: [{needs}]`, and no condition or one of the form `and(succeeded(), …)`"
 
     def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str:
         """Return a hint on adding the attempt number to an artifact's name, so that a rerun can publish it again."""
@@ -119,7 +131,6 @@ AZURE: Final = Azure(
         r"|System\.PullRequest\.\w+)\)",
         re.IGNORECASE,
     ),
-    condition_replaces_success=True,
     single_pipeline=False,
     problem_format="text",
     query_approval=query_azure_approval,
@@ -129,6 +140,29 @@ AZURE: Final = Azure(
     single_runner_hint="an Azure job runs in a single pool",
     unsupported_options={"--pages": "on Azure, the dashboard is published as the artifact chaos-dashboard"},
 )
+
+
+def _required(node: YamlNode, default: tuple[str, ...] = ()) -> list[str]:
+    """Return the dependencies of a job or stage that must have succeeded. Any condition replaces ``succeeded()``."""
+    templated = (child for key in node.keys or () if key.startswith("${{") for child in nested_entries(node.child(key)))
+    if any(key in ("condition", "dependsOn") for key, _ in templated):
+        return []
+    condition = "".join(scalar_text(node.child("condition")).split()) or "succeeded()"
+    conjunction = re.fullmatch(r"and\((.*)\)", condition)
+    terms = split_condition(conjunction[1], ",") if conjunction else [condition]
+    names = default if node.child("dependsOn") is None else scalar_or_list(node.child("dependsOn"))
+    return [name for name in names if "succeeded()" in terms or f"eq(dependencies.{name}.result,'Succeeded')" in terms]
+
+
+def _stages(root: YamlNode) -> dict[str, YamlNode]:
+    """Return the stages by name, in order. A stage template has the name of its file."""
+    return {scalar_text(node.child("stage") or node.child("template")): node for node in _flatten_items(root.child("stages"))}
+
+
+def _stage_of(definition: PipelineDefinition, job: Job) -> str:
+    """Return the name of a job's stage, or an empty string."""
+    stages = _stages(definition.root).items()
+    return next((name for name, stage in stages if any(node is job.node for node in _flatten_items(stage.child("jobs")))), "")
 
 
 def _find_script(step: YamlNode) -> YamlNode | None:
@@ -174,7 +208,8 @@ def _parse_steps(job: YamlNode) -> Iterator[PipelineStep]:
     step_lists += [node_at(strategy, "on", end, "steps") for end in ("failure", "success")]
     for step_list in step_lists:
         for node in _flatten_items(step_list):
-            yield PipelineStep(node=node, script=_find_script(node), shell="bash" if node.child("bash") is not None else "")
+            script = _find_script(node)
+            yield PipelineStep(node=node, scripts=(script,) if script else ())
 
 
 def _flatten_items(node: YamlNode | None) -> Iterator[YamlNode]:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import Problem, UsageError
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.deployment_approver_lookup import github_approver, query_github_approval
-from meshkit_chaos.pipelines.job_classification import called_file, targets_enterprise_server
+from meshkit_chaos.pipelines.job_classification import targets_enterprise_server
 from meshkit_chaos.pipelines.parsed_workflow_model import (
     Job,
     PipelineDefinition,
@@ -19,15 +20,22 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
     list_items,
     node_at,
     scalar_or_list,
-    scalar_text,
 )
-from meshkit_chaos.pipelines.platforms.github_workflow_lint import github_problems, release_condition
+from meshkit_chaos.pipelines.platforms.github_workflow_lint import (
+    called_gates,
+    github_problems,
+    release_condition,
+    required_jobs,
+)
 from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform, Level
 from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.project.settings import Cluster
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 UPLOAD_PAGES: Final = "actions/upload-pages-artifact@"
+_GATE_JOB: Final = (
+    "chaos-gate: {uses: ./.github/workflows/chaos-release-gate.yml, permissions: {contents: write, actions: read}}"
+)
 
 
 class GitHub(CiPlatform):
@@ -44,22 +52,21 @@ class GitHub(CiPlatform):
         reusable = node_at(root, "on", "workflow_call") is not None
         return PipelineDefinition(path=path, platform=self.name, reusable=reusable, jobs=jobs, root=root, lines=lines)
 
-    def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
-        """Return whether GitHub runs a step's script with ``errexit``, and whether with ``pipefail``."""
-        errexit = "{0}" not in step.shell or re.search(r"\s-\w*e", step.shell) is not None
-        return errexit, step.shell == "bash" or "pipefail" in step.shell
-
     def find_specific_problems(self, definition: PipelineDefinition) -> Iterator[Problem]:
-        """Run the pipeline checks that apply only to GitHub Actions, such as the check for unpinned actions."""
+        """Run the pipeline checks that apply only to GitHub Actions."""
         return github_problems(definition)
 
-    def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
-        """Return the ``if:`` line that runs ``job`` only if the jobs that it needs succeeded and their release gates opened."""
-        return release_condition(job, gates)
+    def required_jobs(self, definition: PipelineDefinition, job: Job) -> Iterable[str]:
+        """Return the job's ``needs`` whose success its condition requires."""
+        return required_jobs(job, called_gates(definition))
 
-    def can_succeed_undecided(self, gate: Job) -> bool:
-        """Return whether a release gate job can succeed without a decision, which is so if it calls another workflow."""
-        return bool(called_file(gate))  # a called workflow succeeds even if its jobs were skipped
+    def release_hint(self, definition: PipelineDefinition, job: Job, gate: str | None) -> str:
+        """Return the ``needs`` and the condition of a release job."""
+        fixed = replace(job, needs=tuple(dict.fromkeys((*job.needs, gate or "chaos-gate"))))
+        condition = release_condition(fixed, called_gates(definition) if gate else {"chaos-gate"})
+        needs = "" if fixed.needs == job.needs else f"`needs: [{', '.join(fixed.needs)}]` and "
+        first = "" if gate else f"add the job `{_GATE_JOB}`, and "
+        return f"{first}give {job.id} {needs}`{condition}`"
 
     def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str | None:
         """Return a hint on adding the attempt number to an artifact's name, so that a rerun can publish it again.
@@ -158,7 +165,6 @@ GITHUB: Final = GitHub(
     untrusted_value=re.compile(
         r"\$\{\{(?:(?!\}\}).)*?\b(?:inputs|github\.event|github\.head_ref|github\.ref_name|matrix|vars|steps|needs)\b.*?\}\}"
     ),
-    condition_replaces_success=False,
     single_pipeline=False,
     problem_format="github",
     query_approval=query_github_approval,
@@ -177,25 +183,20 @@ def _parse_jobs(root: YamlNode) -> Iterator[Job]:
     assert jobs is not None
     assert isinstance(jobs.children, dict)
     for name, node in jobs.children.items():
-        shell = scalar_text(node_at(node, "defaults", "run", "shell")) or scalar_text(node_at(root, "defaults", "run", "shell"))
         yield Job(
             id=name,
             node=node,
             position=(jobs.keys or {}).get(name, (node.line, node.column)),
-            steps=tuple(_parse_step(step, shell) for step in list_items(node.child("steps"))),
+            steps=tuple(_parse_step(step) for step in list_items(node.child("steps"))),
             needs=scalar_or_list(node.child("needs")),
             condition=node.child("if"),
             continue_on_error=node.child("continue-on-error"),
         )
 
 
-def _parse_step(node: YamlNode, default_shell: str) -> PipelineStep:
-    """Parse one step of a GitHub job into its script and its shell, which is ``default_shell`` if the step names none."""
-    return PipelineStep(
-        node=node,
-        script=node.child("run") or node_at(node, "with", "script"),
-        shell=scalar_text(node.child("shell")) or default_shell,
-    )
+def _parse_step(node: YamlNode) -> PipelineStep:
+    script = node.child("run") or node_at(node, "with", "script")
+    return PipelineStep(node=node, scripts=(script,) if script else ())
 
 
 def _parse_composite_action(root: YamlNode) -> Job:
@@ -205,7 +206,7 @@ def _parse_composite_action(root: YamlNode) -> Job:
         id="runs",
         node=root,
         position=(root.line, root.column),
-        steps=tuple(_parse_step(step, "") for step in list_items(steps)),
+        steps=tuple(_parse_step(step) for step in list_items(steps)),
     )
 
 

@@ -1,9 +1,9 @@
-"""Pipeline checks that apply only to GitHub Actions: skipped releases, dropped runs and unpinned actions."""
+"""Pipeline checks that apply only to GitHub Actions: job conditions, dropped runs and write permissions."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from meshkit_chaos.errors import Problem
@@ -18,17 +18,16 @@ from meshkit_chaos.pipelines.job_classification import (
     is_gate,
     node_position,
     only_exports_dashboard,
-    only_notifies,
     problem_at,
     runs_command,
+    sends_notifications,
+    split_condition,
     targets_enterprise_server,
     transitive_needs,
 )
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, node_at, scalar_text
-from meshkit_chaos.pipelines.pinned_github_actions import DEPRECATED_COMMITS, PINS
-from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
-_STATUS_FUNCTION: Final = re.compile(r"\b(?:always|cancelled|failure)\(\)")
+_STATUS_FUNCTION: Final = re.compile(r"\b(?:always|cancelled|failure)\s*\(\s*\)", re.IGNORECASE)
 """A condition with one of these functions is always evaluated. Others are evaluated only after success."""
 
 
@@ -36,24 +35,37 @@ def github_problems(definition: PipelineDefinition) -> Iterator[Problem]:
     """Run all pipeline checks that are specific to GitHub Actions."""
     yield from _find_skipped_releases(definition)
     yield from _find_gates_without_output(definition)
-    yield from _find_unpinned_actions(definition)
     yield from _find_write_permissions(definition)
     if not targets_enterprise_server(definition):
         yield from _find_dropped_runs(definition)
 
 
-def release_condition(job: Job, gates: Mapping[str, Job]) -> str:
-    """Return the ``if:`` line that runs a GitHub job only if all jobs that it needs succeeded and allowed the release.
+def called_gates(definition: PipelineDefinition) -> set[str]:
+    """Return the ids of the gate jobs that call a workflow. Such a job also succeeds if the jobs inside were skipped."""
+    return {job.id for job in definition.jobs if is_gate(job) and called_file(job)}
 
-    ``gates`` holds the jobs that check the release gate, by id.
-    """
-    terms = ["!cancelled()"]
-    for name in job.needs:
-        terms.append(f"needs.{name}.result == 'success'")
-        if name in gates and called_file(gates[name]):
-            terms.append(f"needs.{name}.outputs.open == 'true'")
+
+def required_jobs(job: Job, called: Collection[str]) -> list[str]:
+    """Return the jobs that must have succeeded for a job to start. The ``called`` gates must also have opened."""
+    text = scalar_text(job.condition)
+    expression = text[3:-2] if text.startswith("${{") and text.endswith("}}") else text
+    if "${{" in expression:  # With any text around `${{ }}`, even a line break, the condition is a string, which is true.
+        return []
+    terms = split_condition(expression, "&&") if len(split_condition(expression, "||")) == 1 else []
+    if "success()" in terms or not (_STATUS_FUNCTION.search(text) or re.search(r"(?i)\bsuccess\s*\(", text)):
+        return list(job.needs)
+    return [name for name in job.needs if all(term.replace(" ", "") in terms for term in _success_terms(name, called))]
+
+
+def _success_terms(name: str, called: Collection[str]) -> list[str]:
+    return [f"needs.{name}.result == 'success'", *([f"needs.{name}.outputs.open == 'true'"] if name in called else [])]
+
+
+def release_condition(job: Job, called: Collection[str]) -> str:
+    """Return the ``if:`` line that runs a job only if all jobs that it needs succeeded, and the ``called`` gates opened."""
+    terms = ["!cancelled()", *(term for name in job.needs for term in _success_terms(name, called))]
     existing = scalar_text(job.condition).strip().removeprefix("${{").removesuffix("}}").strip()
-    if existing and not _STATUS_FUNCTION.search(existing) and existing != "success()":
+    if existing and not _STATUS_FUNCTION.search(existing) and existing != "success()" and "${{" not in existing:
         terms.append(f"({existing})" if "||" in existing else existing)
     return f"if: ${{{{ {' && '.join(terms)} }}}}"
 
@@ -67,7 +79,8 @@ def _find_skipped_releases(definition: PipelineDefinition) -> Iterator[Problem]:
     gates = {job.id: job for job in definition.jobs if is_gate(job)}
     for job in definition.jobs:
         is_dashboard = only_exports_dashboard(job) or any(step.text("uses").startswith(DEPLOY_PAGES) for step in job.steps)
-        if is_gate(job) or only_notifies(job) or is_dashboard or _STATUS_FUNCTION.search(scalar_text(job.condition)):
+        reports = sends_notifications(job) or runs_command(job, "ci report", "ci comment")
+        if is_gate(job) or reports or is_dashboard or _STATUS_FUNCTION.search(scalar_text(job.condition)):
             continue
         earlier_gates = [
             name for name in transitive_needs(definition, job) if name in gates and _can_open_after_skip(gates[name])
@@ -75,7 +88,7 @@ def _find_skipped_releases(definition: PipelineDefinition) -> Iterator[Problem]:
         if earlier_gates:
             position = job.position if job.condition is None else node_position(job.condition)
             message = f"{job.id} is skipped even if {earlier_gates[0]} opens, whenever an earlier or nested job was skipped"
-            yield problem_at(definition, position, "release-skipped", message, release_condition(job, gates))
+            yield problem_at(definition, position, "release-skipped", message, release_condition(job, called_gates(definition)))
 
 
 def _can_open_after_skip(gate: Job) -> bool:
@@ -136,41 +149,3 @@ def _find_write_permissions(definition: PipelineDefinition) -> Iterator[Problem]
             hint = f"give {job.id} `permissions: {{contents: read}}`, and move any step that writes to a separate job"
             problem = problem_at(definition, node_position(node), "privileged-run", message, hint)
             yield as_warning(problem, unless="contents" in scopes)
-
-
-_COMMIT: Final = re.compile(r"[0-9a-f]{40}|sha256:[0-9a-f]{64}")
-_UPGRADE_NOTES: Final = {
-    "d3f86a106a0bac45b974a628896c90dbdf5c8093": ", which extracts a single artifact directly into `path`, without a "
-    "subdirectory; `pipelines init --force` writes "
-    "steps that handle both layouts"
-}
-"""Behaviour changes to mention when recommending an upgrade, by the action's old commit."""
-
-
-def _find_unpinned_actions(definition: PipelineDefinition) -> Iterator[Problem]:
-    """Find actions that are not pinned to a commit, or are pinned to one with a deprecated Node.js version."""
-    nodes: Iterable[YamlNode | None] = [
-        *(node_at(job.node, "uses") for job in definition.jobs),
-        *(step.child("uses") for step in definition.steps()),
-    ]
-    for node in nodes:
-        name, _, version = scalar_text(node).rpartition("@")
-        if node is not None and version in DEPRECATED_COMMITS:
-            current = PINS[name.partition("/")[2].replace("-", "_")]
-            message = f"{name} at this commit needs a Node.js version that GitHub has deprecated"
-            yield problem_at(
-                definition, node_position(node), "old-runtime", message, f"uses: {current}{_UPGRADE_NOTES.get(version, '')}"
-            )
-        if (
-            node is not None
-            and scalar_text(node)
-            and not scalar_text(node).startswith(("./", "$"))
-            and not _COMMIT.fullmatch(version)
-        ):
-            yield problem_at(
-                definition,
-                node_position(node),
-                "unpinned-action",
-                f"{scalar_text(node)} is not pinned to a commit",
-                f"write {name or scalar_text(node)}@ followed by the full commit hash, with the version as a comment",
-            )

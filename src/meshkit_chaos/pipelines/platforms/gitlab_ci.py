@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import Problem, UsageError
-from meshkit_chaos.pipelines.job_classification import node_position, runs_command, tool_calls
+from meshkit_chaos.pipelines.job_classification import GITLAB_GATE_JOB, node_position, runs_command, tool_calls
 from meshkit_chaos.pipelines.parsed_workflow_model import (
     Job,
     PipelineDefinition,
@@ -42,21 +42,27 @@ class GitLab(CiPlatform):
         jobs = tuple(_parse_job(root, name) for name in names if not name.startswith("."))
         return PipelineDefinition(path=path, platform=self.name, reusable=True, jobs=jobs, root=root, lines=lines)
 
-    def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
-        """Return whether a script runs with ``errexit`` and with ``pipefail``. GitLab's runner sets both."""
-        return True, True
-
     def find_specific_problems(self, definition: PipelineDefinition) -> Iterator[Problem]:
-        """Find gates that cannot block, releases that ignore the gate, and retried scenarios."""
+        """Find gates that cannot block, weakened generated jobs, and retried scenarios."""
         return find_gitlab_problems(definition)
 
-    def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
-        """Return the line that runs a job only if the jobs that it needs have succeeded."""
-        return "when: on_success"
+    def required_jobs(self, definition: PipelineDefinition, job: Job) -> Iterable[str]:
+        """Return the job's ``needs`` that no rule can remove. Stages do not count, because a pipeline can lack the gate."""
+        root = definition.root
+        if job.node.child("needs") is None or any(
+            when.data in ("always", "on_failure") for when in job_and_rule_values(root, job.node, "when")
+        ):
+            return ()
+        lists = [
+            {scalar_text(need.child("job") or need) for need in flatten(root, needs) if _is_required(need)}
+            for needs in job_and_rule_values(root, job.node, "needs")
+        ]
+        return lists[0].intersection(*lists)
 
-    def can_succeed_undecided(self, gate: Job) -> bool:
-        """Return False, because a GitLab job cannot skip a part of its script."""
-        return False
+    def release_hint(self, definition: PipelineDefinition, job: Job, gate: str | None) -> str:
+        """Return the ``needs`` of a release job."""
+        needs = ", ".join(dict.fromkeys((*job.needs, gate or GITLAB_GATE_JOB)))
+        return f"give {job.id} `needs: [{needs}]`, without `optional: true`, `when: always` or `when: on_failure`"
 
     def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> None:
         """Return None, because each attempt of a job has its own artifacts."""
@@ -129,7 +135,6 @@ GITLAB: Final = GitLab(
     condition_key="when",
     tolerance_key="allow_failure",
     untrusted_value=re.compile(r"(?!)"),  # The shell expands variables, and the inputs of an include come from its author.
-    condition_replaces_success=False,
     single_pipeline=True,
     problem_format="text",
     query_approval=None,
@@ -149,6 +154,10 @@ def _variable_note(name: str, scope: str, kind: str = "masked") -> str:
     return f"create the CI/CD variable {name} (protected, {kind}, environment scope {scope})"
 
 
+def _is_required(need: YamlNode) -> bool:
+    return scalar_text(need.child("optional")) in ("", "false")
+
+
 def _parse_job(root: YamlNode, name: str) -> Job:
     """Return a job with the keys that it inherits from ``extends`` and ``default``."""
     own, keys = entries(root)[name], inherited_keys(root, name)
@@ -163,7 +172,7 @@ def _parse_job(root: YamlNode, name: str) -> Job:
         needs=tuple(scalar_text(one.child("job") or one) for one in flatten(root, node.child("needs"))),
     )
     if not any(map(tool_calls, job.steps)):
-        return job  # gitlab_pipeline_lint checks releases
+        return job
     always = next((_always(one) for one in job_and_rule_values(root, node, "when") if one.data == "always"), None)
     if runs_command(job, "ci gate", "gate check"):
         return replace(job, condition=always or _always(own))  # GitLab also skips the jobs that wait for a skipped gate
@@ -175,9 +184,8 @@ def _parse_steps(root: YamlNode, job: YamlNode) -> Iterator[PipelineStep]:
     """Yield one step for each of a job's scripts. ``after_script`` also runs after a failure or a cancellation."""
     for key in ("before_script", "script", "after_script"):
         if (section := job.child(key)) is not None:
-            script = YamlNode("\n".join(map(scalar_text, flatten(root, section))), section.line, section.column)
             condition = {"when": _always(section)} if key == "after_script" else {}
-            yield PipelineStep(node=_mapping(section, condition), script=script)
+            yield PipelineStep(node=_mapping(section, condition), scripts=tuple(flatten(root, section)))
 
 
 def _always(at: YamlNode) -> YamlNode:

@@ -47,8 +47,6 @@ class CiPlatform(ABC):
     """The key that lets a job or step fail without failing the pipeline."""
     untrusted_value: re.Pattern[str]
     """The pattern of the CI expressions that interpolate untrusted text into a script."""
-    condition_replaces_success: bool
-    """Whether a job with any condition of its own also runs after a dependency has failed."""
     single_pipeline: bool
     """Whether all jobs are in one pipeline, whose schedules and inputs are set outside the file."""
     problem_format: str
@@ -71,23 +69,16 @@ class CiPlatform(ABC):
         """Return the jobs and steps of a pipeline file, or None if the file is not for this platform."""
 
     @abstractmethod
-    def shell_options(self, step: PipelineStep) -> tuple[bool, bool]:
-        """Return whether the step's script runs with ``errexit``, and whether with ``pipefail``."""
-
-    @abstractmethod
     def find_specific_problems(self, definition: PipelineDefinition) -> Iterable[Problem]:
         """Run the pipeline checks that apply only to this platform."""
 
     @abstractmethod
-    def release_condition(self, job: Job, gates: Mapping[str, Job]) -> str:
-        """Return the YAML line that runs the CI job ``job`` only if the release gates that it depends on have opened."""
+    def required_jobs(self, definition: PipelineDefinition, job: Job) -> Iterable[str]:
+        """Return the ids of the jobs that must have succeeded for ``job`` to start. Leave out a job if that is not certain."""
 
     @abstractmethod
-    def can_succeed_undecided(self, gate: Job) -> bool:
-        """Return whether a release gate job can succeed without a decision on this CI platform.
-
-        If so, a release job must also check the gate job's output ``open``.
-        """
+    def release_hint(self, definition: PipelineDefinition, job: Job, gate: str | None) -> str:
+        """Return how to make a release job wait for the job ``gate``. Without a gate, the hint also adds the generated one."""
 
     @abstractmethod
     def unique_artifact_hint(self, definition: PipelineDefinition, job: Job, step: PipelineStep, name: str) -> str | None:
