@@ -48,6 +48,8 @@ def repository(tmp_path: Path) -> StarterRepository:
     options = ("--routes=chaos-notify.yaml", "--simulated=simulated-mesh.yaml", "--runs-on=own", f"--install={INSTALL}")
     made.tool("pipelines", "init", "azure", *options)
     (made.work / "azure-pipelines/release.yml").write_text(RELEASE_PIPELINE)
+    with (made.work / "chaos-project.yaml").open("a") as project:
+        project.write("release_jobs: [{file: azure-pipelines/release.yml, job: release}]\n")
     return made
 
 

@@ -80,7 +80,7 @@ BREAKING_EDITS = {
     "actionlint": ("needs: chaos\n", "needs: nobody\n"),
     "zizmor": (f"@{PINS['checkout'].commit} # {PINS['checkout'].version}", "@v7"),
     "GitHub schema": ("runs-on: ubuntu-24.04", "runs-upon: ubuntu-24.04"),
-    "zizmor of actions": ('<<< "$SCENARIOS"', '<<< "${{ inputs.scenarios }}"'),
+    "zizmor of actions": ('publish "$OUT"', 'publish "${{ inputs.out }}"'),
     "GitHub schema of actions": ("using: composite", "using: composition"),
     "GitLab schema": ("allow_failure:", "allow_failures:"),
     "Azure schema": ("testResultsFormat: JUnit", "testResultFormat: JUnit"),
