@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshkit_chaos.gate.evidence_collection import gather_evidence
-from meshkit_chaos.gate.policy_evaluation import decide
-
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_loader import load_policy, parse_overrides
 from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
+from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
@@ -138,5 +137,4 @@ def make_decision(
     reader: HistoryReader, about: Policy | None = None, file: Overrides | None = None, subject: Subject = SUBJECT
 ) -> Decision:
     """Evaluate the gate at ``NOW``, by default for ``SUBJECT`` with the commit policy."""
-    rules = about or make_policy()
-    return decide(rules, gather_evidence(reader, rules, subject, now=NOW), subject=subject, now=NOW, overrides=file)
+    return evaluate_gate(Sources(reader, about or make_policy(), subject, now=NOW), file or Overrides())

@@ -172,6 +172,8 @@ def run_command(
         history=history,
         lease=lease_name,
     )
+    if deployed is None:  # what a pipeline deploys is its own commit, and not the one that --build names
+        deployed = False if build else project_or_defaults().deployed or None
     options = RunOptions(
         selection=selection,
         tags=tags,
@@ -183,7 +185,7 @@ def run_command(
         moment=None if moment is None else parse_nonnegative_duration(moment, option="--moment"),
         control=control,
         subject=parse_pinned_subject(subject),
-        deployed=(project_or_defaults().deployed or None) if deployed is None else deployed,
+        deployed=deployed,
         out=out,
     )
     if policy_ref and not build:

@@ -22,6 +22,8 @@ from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.gate.waivers import Waivers
 from meshkit_chaos.history.data_model import PastScenario, RunContext
 from meshkit_chaos.history.rerun_command_line import allowing_commands, format_run_command, subject_options
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.slo import Duration
 
 TIME_HEADROOM: Final = 1.25
@@ -66,6 +68,8 @@ def _describe_reruns(case: Case, outcome: Outcome, commands: Sequence[str]) -> s
             return f"write `environment_class: {wanted}-*` in the policy, because every class ends in a hash"
         return f"run it for this build with the --env of an environment whose `class` matches {wanted}, and import the results"
     step = "run it for this build, and import the results"
+    if any(_is_running(_load_environment(case, one)) for one in outcome.reruns):
+        return _with_commands(f"deploy this build to the running system; then {step}", commands)
     if not can_retest(sources):
         where = f"in a checkout of commit {sources.subject.full_hash[:12]}, " if sources.subject.full_hash else ""
         where += "with the binaries that you release in place, " if sources.subject.all_digests else ""
@@ -81,11 +85,31 @@ def _describe_reruns(case: Case, outcome: Outcome, commands: Sequence[str]) -> s
 
 def _has_accepted_environment(case: Case, rerun: Rerun) -> bool:
     """Return whether the suggested command would run in an environment that the requirement accepts."""
-    git, defined = case.sources.git, rerun.slot.defined
     if rerun.slot.place.path or _find_template(case, rerun):
         return True
-    named = git.load_environment(defined.commit, defined.environment) if git and defined else None
-    return named is not None and not named.simulated and case.requirement.accepts_class(named.class_name)
+    named = _load_environment(case, rerun)
+    return named is not None and not is_virtual(named) and case.requirement.accepts_class(named.class_name)
+
+
+def _load_environment(case: Case, rerun: Rerun) -> EnvironmentDescription | None:
+    """Return the environment that the suggested command uses, preferably in the build's version."""
+    git, defined = case.sources.git, rerun.slot.defined
+    if git is None or defined is None:
+        return None
+    path = _choose_environment(case, rerun) or defined.environment
+    return git.load_environment(git.build, path) or git.load_environment(defined.commit, path)
+
+
+def _is_running(environment: EnvironmentDescription | None) -> bool:
+    return environment is not None and not is_deployed(environment) and not is_virtual(environment)
+
+
+def _choose_environment(case: Case, rerun: Rerun) -> str:
+    """Return the suggested command's ``--env``, or "" for the environment that the scenario file names."""
+    git, defined, template = case.sources.git, rerun.slot.defined, _find_template(case, rerun)
+    path = rerun.slot.place.path or ((template.context.redeployed or template.context).environment if template else "")
+    is_in_build = git is None or not git.build or path in git.list_files(git.build) or not git.was_ever_tracked(path)
+    return path if is_in_build and not (defined and path == defined.environment) else ""
 
 
 def _with_commands(step: str, commands: Sequence[str]) -> str:
@@ -111,6 +135,7 @@ def _format_rerun(case: Case, rerun: Rerun) -> str:
     labels = dict(subject.pairs)
     if can_retest(sources):
         extra += ["--build", labels.pop("commit"), "--policy-ref", str(sources.policy_ref)]
+        extra += ["--deployed"] * _is_running(_load_environment(case, rerun))
     branch = next(iter(subject.branches), "")
     labels |= {key: value for key, value in (("branch", branch), ("cluster", slot.place.cluster)) if value}
     relative = context.seen_from(sources.directory)
@@ -127,15 +152,11 @@ def _choose_options(case: Case, rerun: Rerun, template: PastScenario | None) -> 
     context = RunContext(options=usual.options, directory="." if sources.directory else "")
     context = context.with_variables(usual.variables if is_nightly else {})  # other variables were somebody's experiment
     context = context.with_file(defined.file) if defined else context
-    path = rerun.slot.place.path or context.environment
-    is_in_build = git is None or not git.build or path in git.list_files(git.build) or not git.was_ever_tracked(path)
-    if not is_in_build or (defined and path == defined.environment):
-        path = ""
+    path = _choose_environment(case, rerun)
     context = context.with_environment(path) if path else context.without_environment()
     if git is None or defined is None or not defined.commit:
         return context if sources.subject.all_digests else structs.replace(context, built_from=usual.built_from)
-    own = git.load_environment(git.build, path or defined.environment)
-    environment = own or git.load_environment(defined.commit, path or defined.environment)
+    environment = _load_environment(case, rerun)
     builds = environment is not None and any(one.build for one in environment.binaries.values())
     uses = (*scenario_commands([defined.scenario]), *(environment_commands(environment) if environment else ()))
     context = allowing_commands(context) if uses or (builds and can_retest(sources)) else context
