@@ -12,11 +12,12 @@ import time
 from pathlib import Path
 
 from history_million import SCENARIOS, START, fill
-from meshkit_chaos.gate.evidence_collection import gather_evidence
-from meshkit_chaos.gate.policy_evaluation import decide
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.history.database import open_sqlite
 from meshkit_chaos.history.index_reader import IndexReader
 
@@ -48,7 +49,7 @@ def main(results: int, folder: Path) -> None:
         used: list[float] = []
         for _ in range(5):
             begun, begun_cpu = time.perf_counter(), time.process_time()
-            decision = decide(policy, gather_evidence(reader, policy, subject, now=now), subject=subject, now=now)
+            decision = evaluate_gate(Sources(reader, policy, subject, now=now), Overrides())
             took.append(time.perf_counter() - begun)
             used.append(time.process_time() - begun_cpu)
         wall, cpu = statistics.median(took) * 1000, statistics.median(used) * 1000

@@ -18,6 +18,7 @@ from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
+from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
@@ -143,7 +144,7 @@ def opened(results: Sequence[PastScenario]) -> bool:
         for one in results
     ]  # fmt: skip
     subject = Subject(pairs=newest.subject)
-    return evaluate_gate(MemoryHistory(began, results), POLICY, subject, newest.at + SECOND, Overrides()).open
+    return evaluate_gate(Sources(MemoryHistory(began, results), POLICY, subject, now=newest.at + SECOND), Overrides()).open
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -11,7 +11,9 @@ from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_loader import load_policy, parse_overrides
 from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, RequiredTests
 from meshkit_chaos.gate.sources import Sources
+from meshkit_chaos.gate.stored_records import Records
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
@@ -134,7 +136,16 @@ def make_history(*results: PastScenario) -> MemoryHistory:
 
 
 def make_decision(
-    reader: HistoryReader, about: Policy | None = None, file: Overrides | None = None, subject: Subject = SUBJECT
+    reader: HistoryReader,
+    about: Policy | None = None,
+    file: Overrides | None = None,
+    subject: Subject = SUBJECT,
+    *,
+    records: Records | None = None,
+    defined: tuple[DefinedScenario, ...] = (),
 ) -> Decision:
-    """Evaluate the gate at ``NOW``, by default for ``SUBJECT`` with the commit policy."""
-    return evaluate_gate(Sources(reader, about or make_policy(), subject, now=NOW), file or Overrides())
+    """Evaluate the gate at ``NOW``, by default for ``SUBJECT`` with the commit policy. ``defined`` stands in for git."""
+    ref = "main" if defined else None
+    sources = Sources(reader, about or make_policy(), subject, now=NOW, records=records or Records(), policy_ref=ref)
+    sources.required = RequiredTests(defined=defined)
+    return evaluate_gate(sources, file or Overrides())

@@ -11,6 +11,8 @@ from in_process_cli import command
 from life_model import FAST, MESH, POLICY, SCENARIO, SCENARIOS, STRICT
 from life_oracle import Scenario
 
+from meshkit_chaos.tested_files.recording import FilesOfCommit
+
 REFS = ("--policy-ref", "origin/main", "--overrides-ref", "origin/main")
 APPROVAL_OPTIONS = ("--reason", "r", "--ticket", "t", "--author", "ann", "--approver", "bo")
 
@@ -49,9 +51,9 @@ def imported_run(*words, commit="HEAD", branch="main"):
 
 
 def imported_ci_run(*words, **labels):
-    """Run as a CI job, which may edit the environment file. Such an edit stands for a slower or luckier run of one build."""
+    """Run as if the project listed the environment file under ``stamps``. Its edits stand for a slower or luckier run."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("CI", "true")
+        patch.setattr(FilesOfCommit, "read_settings", lambda files: files.committed_settings)
         return imported_run(*words, **labels)
 
 

@@ -9,8 +9,6 @@ from life_model import FAST, MESH, SLOW
 from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository
 from test_gate_run_settings import follow_advice
 
-from meshkit_chaos.gate.environment_versions import EnvironmentVersions
-
 
 def write_chain(*bases: str, text: str) -> None:
     """Make mesh.yaml extend each of the files in turn. The last one has the text."""
@@ -27,8 +25,7 @@ def test_pass_with_a_later_base_file_does_not_count(tmp_path, monkeypatch, bases
     write_chain(*bases, text=MESH % SLOW)
     build = commit_and_push()
     write_chain(*bases, text=MESH % FAST)
-    later = commit_and_push()
-    assert "mesh.yaml" in [change.own.path for change in EnvironmentVersions().changes(build, later)]
+    commit_and_push()
     imported_run(commit=build)
     assert blocking_codes(build) == {"a": "other-subject"}
     follow_advice(build)

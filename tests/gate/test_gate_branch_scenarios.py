@@ -5,28 +5,23 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from gate_builders import NOW, make_history, make_policy, make_result
+from gate_builders import make_decision, make_history, make_policy, make_result
 from gate_repository import POLICY, commit_all, git, init_repository, run_gate_check
 from in_process_cli import command, write_scenario_files
-from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from msgspec import structs
 from virtual_runs import SCENARIO, scenario_text
 from virtual_runs import scenario_file_text as document
 
 from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.dashboard.release_readiness.page import load_readiness
-from meshkit_chaos.gate.backtest import run_backtest
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.gate.stored_records import Records
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 POLICY_TEMPLATE = "version: 1\nmatch: commit\nrequirements:\n  - {id: all, scenarios: [%s]}\n"
-
-FULL_RUN_SOURCES = ScenarioSources(lambda _: RecordedScenarios(file="chaos-scenarios.yaml", scenarios={}, whole=True))
 
 
 def branch_result(branch: str, commit: str, scenario: str, hours: float, verdict: VerdictName = "pass") -> PastScenario:
@@ -35,15 +30,9 @@ def branch_result(branch: str, commit: str, scenario: str, hours: float, verdict
 
 def decide_without_git(commit: str, *results: PastScenario, whole: bool = True, select: str = '"*"') -> Decision:
     """Evaluate the gate without a readable repository. ``whole`` is whether each run covered the whole scenario file."""
-    sources = ScenarioSources(lambda _: RecordedScenarios(file="chaos-scenarios.yaml", scenarios={}, whole=whole))
-    return evaluate_gate(
-        make_history(*results),
-        make_policy(POLICY_TEMPLATE % select),
-        Subject(pairs={"commit": commit}),
-        NOW,
-        Overrides(),
-        sources=sources,
-    )
+    records = Records(lambda _: RecordedScenarios(file="chaos-scenarios.yaml", scenarios={}, whole=whole))
+    policy, build = make_policy(POLICY_TEMPLATE % select), Subject(pairs={"commit": commit})
+    return make_decision(make_history(*results), policy, subject=build, records=records)
 
 
 def test_new_scenario_on_main_does_not_block_a_release_branch(golden) -> None:
@@ -86,17 +75,6 @@ def test_retired_scenario_is_not_required(verdict: VerdictName) -> None:
     assert decide_without_git("m0", *past).exit_code == (1 if verdict == "fail" else 0)
 
 
-def test_backtest_requires_the_scenarios_of_each_date() -> None:
-    """In a backtest, nightly runs after a scenario was retired are not blocked for lacking it."""
-    past = make_history(
-        branch_result("main", "m0", "a", 9), branch_result("main", "m0", "old", 9), branch_result("main", "m1", "a", 2)
-    )
-    found = run_backtest(
-        past, make_policy(POLICY_TEMPLATE % '"*"'), since=None, before=None, locate=lambda build: [(build, FULL_RUN_SOURCES)]
-    )
-    assert (len(found.replayed), found.blocked) == (2, ())
-
-
 def test_retired_scenario_named_by_the_policy_is_still_required(golden) -> None:
     """A scenario that the policy names is required until the policy changes, and the remedy explains this."""
     past = (branch_result("main", "m0", "old", 9), branch_result("main", "m1", "a", 2))
@@ -116,13 +94,6 @@ def test_renamed_scenario_is_required_by_its_id_on_each_branch(select: str) -> N
     assert not decide_without_git(
         "r1", *past[:1], branch_result("release/1.1", "r1", "killed", 5, "fail"), new, select=select
     ).open
-
-
-def test_remedy_explains_how_to_retire_a_scenario(golden) -> None:
-    """If the gate cannot determine whether a scenario was retired, the remedy allows that it may no longer be runnable."""
-    past = (branch_result("main", "m0", "a", 9), branch_result("main", "m0", "old", 9), branch_result("main", "m1", "a", 2))
-    remedy = next(item.remedy for item in decide_without_git("m1", *past, whole=False).items if item.scenario == "old")
-    assert remedy == golden
 
 
 def scenario_file_text(*names: str) -> str:

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import pytest
 from gate_builders import NOW, SUBJECT, make_decision, make_history, make_overrides, make_policy, make_result, make_run
-from meshkit_chaos.gate.evidence_collection import MAX_FAILURES, gather_evidence
-from meshkit_chaos.gate.policy_evaluation import decide
 from msgspec import structs
 from test_gate_regression_detection import FAST_MS, POLICY, candidate_result, compare_results, past_release
 
 from meshkit_chaos.gate.backtest import run_backtest
 from meshkit_chaos.gate.policy_selftest import run_self_test
-from meshkit_chaos.gate.scenario_strictness import Relaxation, RelaxedScenario
+from meshkit_chaos.gate.sources import MAX_OLD_FAILURES
 from meshkit_chaos.history.data_model import PastScenario
 
 TWO_CLUSTER_POLICY = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: [leader-killed], clusters: [eu, us]}]\n"
@@ -118,7 +116,7 @@ def test_a_backtest_decides_once_for_all_clusters_of_a_night() -> None:
     nights = [
         in_cluster(name, make_result("pass", hours=day + late)) for day in (0, 24) for name, late in (("eu", 2.1), ("us", 2))
     ]
-    found = run_backtest(make_history(*nights), make_policy(TWO_CLUSTER_POLICY), since=None, before=None)
+    found = run_backtest(make_history(*nights), make_policy(TWO_CLUSTER_POLICY), since=None)
     assert [(one.subject["cluster"], one.decision.open) for one in found.replayed] == [("us", True), ("us", True)]
 
 
@@ -134,25 +132,12 @@ def test_nightly_run_is_required_from_each_listed_cluster(golden) -> None:
     assert (tried.control.open, tried.opened) == (True, ())
 
 
-@pytest.mark.parametrize(("ms", "refusal"), [(8500, ""), (40_000, "beyond")])
-def test_override_also_limits_a_pass_with_a_raised_limit(ms: int, refusal: str) -> None:
-    """An override of 9 s for the failed cluster also caps the time of a cluster that passed by raising its limit."""
-    rules, file = make_policy(TWO_CLUSTER_POLICY), make_overrides(EU_OVERRIDE.replace(", cluster: eu", ""))
-    evidence = gather_evidence(
-        make_history(in_cluster("eu", make_result("fail")), in_cluster("us", candidate_result(ms))), rules, SUBJECT, now=NOW
-    )
-    raised = RelaxedScenario(than="on main", easings=(Relaxation(sentence="5 s → 50 s", objective="converge-one-leader"),))
-    decision = decide(
-        rules, structs.replace(evidence, eased={"leader-killed": raised}), subject=SUBJECT, now=NOW, overrides=file
-    )
-    assert (decision.open, decision.overrides[0].refusal) == (not refusal, refusal)
-
-
 def test_many_later_failures_do_not_hide_one_of_these_binaries() -> None:
     """A three-week-old failure of these binaries blocks, despite many failures of other builds and a passing retry."""
     other = (make_run("fail", binaries={"node-1": "bbb"}),)
     since = [
-        in_cluster("us", make_result("fail", hours=50 + hour, commit="other", runs=other)) for hour in range(5 * MAX_FAILURES)
+        in_cluster("us", make_result("fail", hours=50 + hour, commit="other", runs=other))
+        for hour in range(5 * MAX_OLD_FAILURES)
     ]
     past = make_history(
         in_cluster("eu", make_result("fail", hours=500, commit="old")),

@@ -5,14 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from meshkit_chaos.gate.evidence_collection import MAX_DIGEST_RESULTS, gather_evidence
-from meshkit_chaos.gate.policy_evaluation import decide
 from msgspec import structs
 
 from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.policy_selftest import run_self_test
+from meshkit_chaos.gate.sources import MAX_DIGEST_RESULTS, Sources
 from meshkit_chaos.gate.synthetic_passing_history import (
     SECOND,
     SYNTHETIC_SUBJECT,
@@ -35,9 +36,7 @@ def policy(request: pytest.FixtureRequest) -> Policy:
 
 
 def decide_on_history(policy: Policy, world: SyntheticHistory) -> Decision:
-    return decide(
-        policy, gather_evidence(world.history(), policy, SYNTHETIC_SUBJECT, now=NOW), subject=SYNTHETIC_SUBJECT, now=NOW
-    )
+    return evaluate_gate(Sources(world.history(), policy, SYNTHETIC_SUBJECT, now=NOW), Overrides())
 
 
 def test_gate_opens_when_the_last_cluster_passes(policy: Policy, golden) -> None:

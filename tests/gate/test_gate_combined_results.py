@@ -6,9 +6,21 @@ import re
 import shlex
 from itertools import pairwise
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
-from gate_builders import HOUR, NOW, SECOND, SUBJECT, make_history, make_overrides, make_policy, make_result, make_run
+from gate_builders import (
+    HOUR,
+    NOW,
+    SECOND,
+    SUBJECT,
+    make_decision,
+    make_history,
+    make_overrides,
+    make_policy,
+    make_result,
+    make_run,
+)
 from in_process_cli import command
 from life_model import FAST, MESH, POLICY, SCENARIO, SCENARIOS
 from life_oracle import Scenario
@@ -17,10 +29,8 @@ from real_repository import commit_and_push, gate_decision, imported_run, start_
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.gate.backtest import run_backtest
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.relaxed_scenarios import CommittedScenario, ScenarioSources
-from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, ScenarioFiles
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
+from meshkit_chaos.gate.stored_records import Records
 from meshkit_chaos.history.data_model import RecordedScenarios, RunContext
 from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
@@ -58,15 +68,9 @@ def check(rules, *results, limit=5, lax=(), subject=SUBJECT, overrides=None, env
         )
         for one in results
     }
-    defined = DefinedScenario(scenario=required, file=FILE, commit="1" * 40, was="old", environment="mesh.yaml", restore=False)
-    sources = ScenarioSources(
-        records.get,
-        committed=lambda *_: CommittedScenario(where="main", scenario=required),
-        holds=lambda _file, name, _branch: name == "a",
-        files=lambda _: ScenarioFiles(where="main", defined=(defined,)),
-        findings=lambda _: {"R1": findings},
-    )
-    return evaluate_gate(make_history(*results), rules, subject, NOW, overrides or Overrides(), sources=sources)
+    defined = DefinedScenario(scenario=required, file=FILE, commit="", was="old", where="on main")
+    lookups = Records(records.get, lambda *_: {"R1": SimpleNamespace(findings=findings)})
+    return make_decision(make_history(*results), rules, overrides, subject, records=lookups, defined=(defined,))
 
 
 @pytest.mark.parametrize(
@@ -202,7 +206,7 @@ def with_binary(verdict, hours, name, digest):
 )
 def test_backtest_decides_after_the_last_job_of_a_build(select, match, results, opens):
     """Shards and retries are one pipeline, but rebuilt binaries are another build."""
-    found = run_backtest(make_history(*results), policy(f"scenarios: {select}", match), since=None, before=None)
+    found = run_backtest(make_history(*results), policy(f"scenarios: {select}", match), since=None)
     assert [one.decision.open for one in found.replayed] == opens
 
 

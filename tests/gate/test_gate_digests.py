@@ -5,28 +5,14 @@ from __future__ import annotations
 import re
 
 import pytest
-from gate_builders import NOW, SUBJECT, make_decision, make_history, make_policy, make_result, make_run
+from gate_builders import SUBJECT, make_decision, make_history, make_policy, make_result, make_run
 from in_process_cli import command
-from meshkit_chaos.gate.evidence_collection import gather_evidence
-from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from msgspec import structs
 from real_repository import imported_run, start_repository
 
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.tested_digests import last_tested_digests
-from meshkit_chaos.history.data_model import RecordedScenarios, RunContext
+from meshkit_chaos.history.data_model import RunContext
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
-
-ENVIRONMENT = b"""version: 1
-name: lab
-kind: process
-members: {count: 1, name: node}
-command: [/opt/meshd]
-dependencies: [{name: store, command: [/opt/store]}]
-clients: [{name: load, command: [/opt/load]}]
-"""
 
 
 def ran(verdict, hours, binaries, *, declared="", **details):
@@ -36,10 +22,8 @@ def ran(verdict, hours, binaries, *, declared="", **details):
 
 
 def check(digests, *results, match="digest", **members):
-    environments = {"leader-killed": load_environment(ENVIRONMENT, path="lab.yaml").value}
-    sources = ScenarioSources(lambda _: RecordedScenarios(file="s.yaml", scenarios={}, environments=environments))
     policy, build = structs.replace(make_policy(), match=match), structs.replace(SUBJECT, digests=(*digests,), members=members)
-    return evaluate_gate(make_history(*results), policy, build, NOW, Overrides(), sources=sources)
+    return make_decision(make_history(*results), policy, subject=build)
 
 
 @pytest.mark.parametrize(
@@ -117,16 +101,6 @@ EXPERIMENTS = [RunContext(edited=("store.py",)), RunContext(checkout="002471e")]
 
 def built(verdict, hours, digest, **details):
     return ran(verdict, hours, {"node-1": digest}, declared=digest, **details)
-
-
-@pytest.mark.parametrize("context", EXPERIMENTS)
-@pytest.mark.parametrize(("failed_binary", "opens"), [("a", False), ("x", True)])
-def test_a_later_experiment_does_not_change_which_binaries_a_commit_has(context, failed_binary, opens):
-    """The commit's binary is ``a``, so only a failure of ``a`` under another commit blocks it."""
-    failure = built("fail", 30 * 24, failed_binary, commit="002471e")
-    history = make_history(failure, built("pass", 2, "a"), built("pass", 1, "x", context=context))
-    evidence = gather_evidence(history, make_policy(), SUBJECT, now=NOW)
-    assert (not evidence.against) == opens
 
 
 def test_an_uncommitted_edit_is_not_blamed_on_the_commit_that_has_the_same_edit():

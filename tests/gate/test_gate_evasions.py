@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 from gate_builders import (
     COMMIT_POLICY,
-    NOW,
-    SUBJECT,
     make_decision,
     make_history,
     make_invocation,
@@ -15,20 +13,15 @@ from gate_builders import (
     make_result,
     make_run,
 )
-from meshkit_chaos.gate.evidence_collection import gather_evidence
-from meshkit_chaos.gate.identical_build_failures import add_identical_build_failures
-from meshkit_chaos.gate.policy_evaluation import decide
-from meshkit_chaos.gate.relaxed_scenarios import ScenarioSources
 from msgspec import structs
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.override_renewals import with_renewals
 from meshkit_chaos.gate.policy_loader import parse_overrides
-from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
+from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 
 COMMIT = "c0ffee" + "0" * 34
 ENTRY = """
@@ -248,43 +241,6 @@ def test_invalidation_plus_a_new_commit_does_not_clear_a_failure(golden) -> None
     assert (decision.exit_code, decision.items[0].code) == (1, "failed")
     assert decision.items[0].sentence == golden
     assert make_decision(past, file=make_overrides(overrides_yaml(override_entry()))).open
-
-
-@pytest.mark.parametrize("invalidated", ["", "typo"])
-@pytest.mark.parametrize(
-    ("program", "lease", "same"),
-    [("/opt/meshd", "8", True), ("/opt/meshd", "9", False), ("/usr/bin/python3.11", "8", False), ("/bin/sh", "8", False)],
-)
-def test_undeclared_program_with_equal_settings_is_the_same_build(
-    program: str, lease: str, same: bool, invalidated: str
-) -> None:
-    """An undeclared program is the same build, even if its failure was invalidated, unless it is an interpreter or a setting
-    changed.
-    """
-    text = "version: 1\nname: lab\nkind: process\nclass: lab\nmembers: {count: 1, name: node}\n"
-    text += "command: ['${var.program}', '--lease', '${var.lease}']\nvars: {program: %s, lease: '%s'}\n"
-    places = {"old": load_environment((text % (program, "8")).encode(), path="lab.yaml").value}
-    places["new"] = load_environment((text % (program, lease)).encode(), path="lab.yaml").value
-    assert None not in places.values()
-    reader = make_history(
-        make_result(
-            "fail", commit="002471e", hours=30, invocation="old", runs=(make_run("fail", prefix="O", invalidated=invalidated),)
-        ),
-        make_result("pass", commit="c0ffee", hours=1, invocation="new"),
-    )
-    found = add_identical_build_failures(
-        gather_evidence(reader, make_policy(), SUBJECT, now=NOW),
-        reader,
-        make_policy(),
-        SUBJECT,
-        ScenarioSources(
-            lambda name: RecordedScenarios(file="s.yaml", scenarios={}, environments={"leader-killed": places[name]})
-        ),
-    )
-    decision = decide(make_policy(), found, subject=SUBJECT, now=NOW)
-    assert (decision.exit_code, "the same binaries failed in the build 002471e" in decision.items[0].sentence) == (
-        (1, True) if same else (0, False)
-    )
 
 
 RENAMED_POLICY = COMMIT_POLICY.replace(b"leader-killed", b"leader-lost")

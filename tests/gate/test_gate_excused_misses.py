@@ -11,7 +11,17 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
-from gate_builders import COMMIT_POLICY, NOW, SECOND, SUBJECT, make_history, make_overrides, make_policy, make_result, make_run
+from gate_builders import (
+    COMMIT_POLICY,
+    NOW,
+    SECOND,
+    make_decision,
+    make_history,
+    make_overrides,
+    make_policy,
+    make_result,
+    make_run,
+)
 from gate_repository import commit_all, init_repository, run_gate_check
 from in_process_cli import command, write_scenario_files
 from msgspec import structs
@@ -21,7 +31,6 @@ from virtual_runs import invoke, scenario_file_text, scenario_text
 from fake_machine import IDLE, Load
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunDetails
 from meshkit_chaos.history.result_to_stored_values import to_history_values
@@ -62,7 +71,7 @@ def results(story: str) -> list[PastScenario]:
 
 def decide(some: list[PastScenario], policy: str = POLICY, overrides: str = "") -> Decision:
     file = make_overrides(overrides) if overrides else Overrides()
-    return evaluate_gate(make_history(*some), make_policy(policy), SUBJECT, NOW, file)
+    return make_decision(make_history(*some), make_policy(policy), file)
 
 
 @pytest.mark.parametrize("story", ["E Q", "EQ", "E B B B", "EBBB", "E B U BB", "Q E q Q", "E e Q q", "U B", "UB", "UUB"])

@@ -9,14 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from gate_builders import NOW, SUBJECT, make_history, make_policy, make_result, make_run
+from gate_builders import make_decision, make_history, make_policy, make_result, make_run
 from gate_repository import POLICY, commit_all, init_repository, run_gate_check
 from in_process_cli import command, write_scenario_files
 from msgspec import structs
 from virtual_runs import ENVIRONMENT, INDICATORS, SCENARIO, scenario_file_text, scenario_text
 
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.history.data_model import PastObjective, PastScenario, RunDetails
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_verdict
 
@@ -118,7 +116,7 @@ def staged(known: VerdictName, other: VerdictName = "pass", checks: VerdictName 
 
 
 def exit_code(policy: str, *results: PastScenario) -> int:
-    return evaluate_gate(make_history(*results), make_policy(policy), SUBJECT, NOW, Overrides()).exit_code
+    return make_decision(make_history(*results), make_policy(policy)).exit_code
 
 
 @pytest.mark.parametrize("known", ["pass", "fail", "inconclusive"])

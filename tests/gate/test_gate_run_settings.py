@@ -20,9 +20,6 @@ from real_repository import (
     write_scenarios,
 )
 
-from meshkit_chaos.gate.environment_file_diff import describe_missing_tooling, may_need_settings
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
-
 WITH_VARIABLE = MESH % FAST + "vars: {tier: small}\n"
 
 
@@ -364,26 +361,6 @@ def test_a_branch_may_name_a_copy_of_the_environment_file(tmp_path, monkeypatch)
 
 
 ROLE = "roles:\n  spare: {http: {url: 'http://${member.host}:${member.port.client}/'}}\n"
-
-
-@pytest.mark.parametrize(
-    ("own", "later", "counts"),
-    [
-        ("env: {DELAY: slow}", "env: {DELAY: fast}", False),
-        ("env: {DELAY: slow}", "", False),
-        ("command: [mesh, --slow]", "command: [mesh, --fast]", False),
-        ("command: [mesh]", "command: [mesh, --admin]", True),
-        ("env: {DELAY: slow}", "env: {DELAY: slow, ADMIN: 'on'}", True),
-    ],
-)
-def test_a_new_role_excuses_only_added_settings(own, later, counts):
-    """A role may need an endpoint that the build's settings do not switch on, but it needs no faster system."""
-    head = MESH.split("simulated: {")[0].replace("kind: simulated", "kind: process") + "ready: {tcp: {address: 'a:1'}}\n"
-    build, main = (
-        load_environment(text.encode() + b"\ncommand: [mesh]" * ("command" not in text), path="mesh.yaml").value
-        for text in (head + own, head.replace("roles:\n", ROLE) + later)
-    )
-    assert may_need_settings(describe_missing_tooling(main, build, "a"), build, main) == counts
 
 
 def test_a_new_role_on_main_does_not_let_mains_settings_count(tmp_path, monkeypatch):

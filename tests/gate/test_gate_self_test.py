@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from gate_builders import NOW, make_policy
 
-from meshkit_chaos.gate import decision_data_model, override_validation, scenario_evaluation
+from meshkit_chaos.gate import decision_data_model, decision_table, override_validation
 from meshkit_chaos.gate.policy_loader import load_policy
 from meshkit_chaos.gate.policy_selftest import run_self_test
 from meshkit_chaos.gate.synthetic_passing_history import name_matching_glob
@@ -71,13 +71,9 @@ def return_none(*_: object, **__: object) -> None:
     return None
 
 
-def return_true(*_: object, **__: object) -> bool:
-    return True
-
-
 def test_self_test_detects_a_missing_freshness_check(monkeypatch: pytest.MonkeyPatch) -> None:
     """With the freshness check disabled, the self-test reports that the stale and future-dated cases open the gate."""
-    monkeypatch.setattr(scenario_evaluation, "_is_fresh", return_true)
+    monkeypatch.setattr(decision_table, "_check_age_and_count", return_none)
     assert {one.situation for one in run_self_test(make_policy(FULL_POLICY), now=NOW).opened} >= {
         "stale",
         "dated in the future",
@@ -86,16 +82,16 @@ def test_self_test_detects_a_missing_freshness_check(monkeypatch: pytest.MonkeyP
 
 def test_self_test_detects_a_gate_that_forgets_failures(monkeypatch: pytest.MonkeyPatch) -> None:
     """With the failure check disabled, the self-test reports that a failure followed by a pass opens the gate."""
-    monkeypatch.setattr(scenario_evaluation, "_check_failures", return_none)
+    monkeypatch.setattr(decision_table, "_check_failures", return_none)
     assert "failed first, then passed on a retry" in {one.situation for one in run_self_test(make_policy(), now=NOW).opened}
 
 
 def test_self_test_detects_unchecked_overrides(monkeypatch: pytest.MonkeyPatch) -> None:
     """With override validation disabled, the self-test reports that invalid overrides open the gate."""
-    monkeypatch.setattr("meshkit_chaos.gate.policy_evaluation.check_override", return_none)
+    monkeypatch.setattr("meshkit_chaos.gate.evaluation_entry_point.check_override", return_none)
     opened = {one.situation for one in run_self_test(make_policy(), now=NOW).opened}
     assert {"failed, and an override expired", "failed, and an override approved by its author"} <= opened
-    monkeypatch.setattr("meshkit_chaos.gate.policy_evaluation.check_results_accepted", return_none)
+    monkeypatch.setattr("meshkit_chaos.gate.waivers.check_results_accepted", return_none)
     assert "failed, and an override that accepts less than was measured" in {
         one.situation for one in run_self_test(make_policy(), now=NOW).opened
     }

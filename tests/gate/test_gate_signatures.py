@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 from gate_builders import make_decision, make_history, make_overrides, make_result
-from meshkit_chaos.gate.evidence_collection import gather_evidence
-from meshkit_chaos.gate.policy_evaluation import decide
 from msgspec import structs
 from test_gate_properties import OVERRIDE_TEMPLATE
 
 from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.override_data_model import SIGNATURE_NAMESPACE, Overrides, Proof
 from meshkit_chaos.gate.override_signatures import check_signatures
+from meshkit_chaos.gate.sources import Sources
 
 pytestmark = pytest.mark.skipif(shutil.which("ssh-keygen") is None, reason="ssh-keygen (OpenSSH) is not installed")
 VALID_OVERRIDES = make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}")
@@ -44,9 +44,9 @@ def sign_override(folder: Path, by: str, *, namespace: str = SIGNATURE_NAMESPACE
 def decide_with_signatures(file: Overrides, allowed: Path) -> Decision:
     from gate_builders import NOW, SUBJECT, make_policy  # noqa: PLC0415  # used only here
 
-    evidence = gather_evidence(make_history(make_result("fail")), make_policy(), SUBJECT, now=NOW)
+    sources = Sources(make_history(make_result("fail")), make_policy(), SUBJECT, now=NOW)
     checked = check_signatures(file.entries, allowed)
-    return decide(make_policy(), evidence, subject=SUBJECT, now=NOW, overrides=file, checked=checked)
+    return evaluate_gate(sources, file, checked=checked)
 
 
 def test_override_signed_by_its_approver_is_accepted(signers: Path, golden) -> None:
