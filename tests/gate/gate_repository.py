@@ -96,7 +96,9 @@ def run_gate_check(*more: object, subject: str = "c1") -> CommandOutcome:
         assert ended.code == dashboard.exit_code, (ended, dashboard)
         if not ended.err.startswith("error"):
             assert format_headline(dashboard) in ended.out + ended.err
-            assert "--format" in more or all(use.sentence in ended.out for use in dashboard.overrides)
+            assert "--format" in more or all(
+                use.sentence in ended.out for use in dashboard.overrides if use.refusal != "other-subject"
+            )
     return ended
 
 

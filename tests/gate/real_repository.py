@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from pathlib import Path
 
 import pytest
@@ -43,8 +44,12 @@ def commit_and_push():
 
 def imported_run(*words, commit="HEAD", branch="main"):
     """Run the scenarios, import the results and return the results directory."""
+    return run_and_import("run", *words, "--subject", f"commit={commit}", "--subject", f"branch={branch}")
+
+
+def run_and_import(*words):
     out = f"results/{len(list(Path('results').glob('*')))}"
-    ran = command("run", *words, "--out", out, "--subject", f"commit={commit}", "--subject", f"branch={branch}")
+    ran = command(*words, "--out", out)
     assert ran.code in {0, 1, 2}, ran
     assert command("history", "import", out).code == 0
     return out
@@ -67,3 +72,24 @@ def gate_decision(commit="HEAD", refs=REFS):
 def blocking_codes(commit="HEAD"):
     """Return the code of each scenario that blocks the gate, by scenario id."""
     return {one["scenario"]: one["code"] for one in gate_decision(commit)["items"] if one["code"] not in {"passed", "waived"}}
+
+
+def suggested_commands(build="HEAD"):
+    return [line for item in gate_decision(build)["items"] for line in item["commands"]]
+
+
+def follow_advice(build="HEAD"):
+    """Make the runs that the gate suggests, whatever is checked out, and return the commands."""
+    lines = [line for line in suggested_commands(build) if line.startswith("meshkit-chaos run ")]
+    for line in lines:
+        run_and_import(*shlex.split(line)[1:])
+    return lines
+
+
+def merge_suggested_override(build):
+    """Write and merge the override that the gate suggests, and return whether it needed a second approver."""
+    line = next(one for one in suggested_commands(build) if " gate override " in one)
+    second = ("--second-approver", "cy") if "--second-approver" in line else ()
+    assert command(*shlex.split(line.partition(" --reason")[0])[1:], *APPROVAL_OPTIONS, *second).code == 0
+    commit_and_push()
+    return bool(second)

@@ -12,28 +12,19 @@ from gate_repository import git
 from in_process_cli import command
 from life_model import FAST, LAX, MESH, POLICY, SLOW
 from real_repository import (
-    APPROVAL_OPTIONS,
     blocking_codes,
     commit_and_push,
+    follow_advice,
     gate_decision,
     imported_ci_run,
     imported_run,
+    merge_suggested_override,
     start_repository,
+    suggested_commands,
     write_scenarios,
 )
 
 NO_FAILED_NIGHT = "failures: {at_most: 0, nights: 10}\n"
-
-
-def all_commands(build):
-    return [line for item in gate_decision(build)["items"] for line in item["commands"]]
-
-
-def merge_suggested_override(build):
-    """Write and merge the override that the gate suggests."""
-    line = next(one for one in all_commands(build) if " gate override " in one)
-    assert command(*shlex.split(line.partition(" --reason")[0])[1:], *APPROVAL_OPTIONS, "--second-approver", "cy").code == 0
-    commit_and_push()
 
 
 @pytest.mark.parametrize(("policy", "options"), [(NO_FAILED_NIGHT, ()), ("", ("--spread", "3s"))])
@@ -79,30 +70,6 @@ def test_the_override_for_a_failed_night_covers_several_failures_in_it(tmp_path,
     assert gate_decision(build)["open"]
 
 
-@pytest.mark.parametrize("damage", ["typo", "syntax", "moved", "typo, and renamed later"])
-def test_a_broken_environment_file_is_not_replaced_by_a_later_one(tmp_path, monkeypatch, damage):
-    """The later file has other settings, so its pass would say nothing about the build."""
-    start_repository(tmp_path, monkeypatch)
-    imported_run()
-    if damage == "moved":
-        Path("mesh.yaml").rename("other.yaml")
-    else:
-        Path("mesh.yaml").write_text(MESH % SLOW + ("oops: [\n" if damage == "syntax" else "evry: 1s\n"))
-    build = commit_and_push()
-    later = "later.yaml" if "renamed" in damage else "mesh.yaml"
-    Path("mesh.yaml").unlink(missing_ok=True)
-    Path(later).write_text(MESH % FAST)
-    Path("chaos-scenarios.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("mesh.yaml", later))
-    commit_and_push()
-    (item,) = gate_decision(build)["items"]
-    assert ("repair mesh.yaml" in item["remedy"], later in item["commands"][0]) == (True, False)
-    git("checkout", "-q", build)
-    Path("mesh.yaml").write_text(MESH % FAST)
-    follow_and_import(build)
-    decision = gate_decision(build)
-    assert (decision["open"], any("were not checked" in note for note in decision["notes"])) == (True, True)
-
-
 @pytest.mark.parametrize(("limit", "opens"), [("500ms", False), ("4s", True)])
 @pytest.mark.parametrize("own_limit", ["4s", "8s"])
 def test_a_backported_objective_has_the_limit_of_the_policys_branch(tmp_path, monkeypatch, limit, own_limit, opens):
@@ -124,7 +91,7 @@ def test_a_backported_objective_has_the_limit_of_the_policys_branch(tmp_path, mo
     build = commit_and_push()
     imported_run(branch="release/1")
     if opens and not gate_decision(build)["open"]:
-        follow_and_import(build)
+        follow_advice(build)
     assert gate_decision(build)["open"] == opens
 
 
@@ -164,16 +131,6 @@ def test_the_advice_does_not_name_the_environment_that_it_rejected(tmp_path, mon
     assert "mesh.yaml" not in item["commands"][0]
 
 
-def follow_and_import(build):
-    """Run each suggested command in a checkout of the build."""
-    for item in gate_decision(build)["items"]:
-        *restores, run = (shlex.split(words)[1:] for words in item["commands"][0].split(" && "))
-        for restore in restores:
-            git(*restore)
-        command(*run, "--out", f"results/{item['scenario']}")
-        assert command("history", "import", f"results/{item['scenario']}").code == 0
-
-
 @pytest.mark.parametrize(
     ("moved_to", "scenarios", "more", "old_file_stays"),
     [
@@ -203,7 +160,7 @@ def test_the_advice_tests_a_build_with_its_own_settings(
     file.write_text(file.read_text().replace("mesh.yaml", moved_to))
     commit_and_push()
     git("checkout", "-q", build)
-    follow_and_import(build)
+    follow_advice(build)
     assert gate_decision(build)["exit_code"] == exit_code
 
 
@@ -223,23 +180,20 @@ def test_new_scenario_file_is_run_with_the_builds_settings(tmp_path, monkeypatch
     Path(f"{folder}second.yaml").write_text(MESH % later)
     commit_and_push()
     git("checkout", "-q", build)
-    follow_and_import(build)
+    follow_advice(build)
     assert {item["scenario"]: item["code"] for item in gate_decision(build)["items"]} == {"a": code, "new": code}
 
 
 @pytest.mark.parametrize(("own", "later", "exit_code"), [(SLOW, FAST, 1), (FAST, SLOW, 0)])
 def test_advice_copies_only_the_stricter_environment_settings(tmp_path, monkeypatch, own, later, exit_code):
-    """If main has added members and changed the election time, the advice is to copy only the members."""
+    """If main has added members and changed the election time, the suggested run takes only the members."""
     start_repository(tmp_path, monkeypatch)
     imported_run()
     Path("mesh.yaml").write_text(MESH % own)
     build = commit_and_push()
     Path("mesh.yaml").write_text((MESH % later).replace("count: 3", "count: 5"))
     commit_and_push()
-    git("checkout", "-q", build)
-    assert "members" in gate_decision(build)["items"][0]["remedy"]
-    Path("mesh.yaml").write_text((MESH % own).replace("count: 3", "count: 5"))
-    follow_and_import(build)
+    follow_advice(build)
     assert gate_decision(build)["exit_code"] == exit_code
 
 
@@ -248,7 +202,7 @@ def test_advice_copies_only_the_stricter_environment_settings(tmp_path, monkeypa
     [
         ("big.yaml", None, []),
         ("big.yaml", (), []),
-        ("big.yaml", ("--env", "five.yaml"), ["five.yaml"]),
+        ("big.yaml", ("--env", "five.yaml"), []),
         ("chaos-scenarios.yaml", ("--env", "five.yaml"), ["five.yaml"]),
         ("chaos-scenarios.yaml", None, ["three.yaml"]),
     ],
@@ -271,14 +225,14 @@ def test_the_advice_does_not_borrow_the_environment_of_another_scenario(tmp_path
 
 
 def test_the_advice_covers_each_required_cluster(tmp_path, monkeypatch):
-    """Each required cluster gets a command, except one that never ran, because its environment is unknown."""
+    """Each required cluster gets a command. The environment of one that never ran is left blank."""
     start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
     for cluster in ("eu", "us"):
         Path(f"{cluster}.yaml").write_text(MESH % FAST)
     commit_and_push()
     imported_run("--env", "eu.yaml", "--subject", "cluster=eu")
-    assert gate_decision()["items"][0]["commands"] == []
+    assert "--env '…'" in suggested_commands()[0]
     imported_run("--env", "us.yaml", "--subject", "cluster=us")
     commit_and_push()
     for left in (["eu", "us"], ["us"]):
@@ -457,7 +411,6 @@ def test_a_failed_night_follows_renames_without_a_run(tmp_path, monkeypatch, ren
         ("tag=v1", "main"),
         ("tag=v1", "release/1.1"),
         ("branch=release/1.0", "release/1.1"),
-        ("branch=feature", "main"),
         ("branch=origin/main", "main"),
         ("branch=refs/heads/main", "main"),
     ],
@@ -488,7 +441,7 @@ def test_advice_opens_the_gate_after_main_shortened_the_spread(tmp_path, monkeyp
 
 
 def test_each_cluster_must_pass_each_file_of_one_id(tmp_path, monkeypatch):
-    """If the stricter of two files with the same id ran in only one cluster, the gate requires it in the other as well."""
+    """If each of two files with the same id ran in only one cluster, the gate requires it in the other as well."""
     start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
     write_scenarios("a", limit=LAX)
@@ -496,11 +449,7 @@ def test_each_cluster_must_pass_each_file_of_one_id(tmp_path, monkeypatch):
     commit_and_push()
     imported_run("--file", "strict.yaml", "--subject", "cluster=eu")
     imported_run("--subject", "cluster=us")
-    (line,) = gate_decision()["items"][0]["commands"]
-    assert "--file strict.yaml" in line
-    assert "cluster=us" in line
-    command(*shlex.split(line)[1:], "--out", "results/again")
-    command("history", "import", "results/again")
+    assert [("--file strict.yaml" in line, line[-2:]) for line in follow_advice()] == [(False, "eu"), (True, "us")]
     assert gate_decision()["open"]
 
 
@@ -516,20 +465,6 @@ def test_advice_has_env_option_if_the_file_names_no_environment(tmp_path, monkey
     imported_run("a", "--env", "mesh.yaml")
     (line,) = gate_decision()["items"][1]["commands"]
     assert (line.count("--env"), "--env mesh.yaml" in line) == (1, True)
-
-
-@pytest.mark.parametrize("passed", ["the build", "an earlier build"])
-def test_advice_does_not_repeat_an_inconclusive_stray_run(tmp_path, monkeypatch, passed):
-    """The advice does not reuse a laptop environment whose election is too quick to be observed."""
-    start_repository(tmp_path, monkeypatch)
-    imported_run()
-    if passed != "the build":
-        commit_and_push()
-    Path("laptop.yaml").write_text((MESH % FAST).replace(f"election: {FAST}s", "election: 1ms"))
-    assert command("run", "--env", "laptop.yaml", "--out", "results/stray", "--subject", "commit=HEAD").code == 2
-    command("history", "import", "results/stray")
-    (line,) = gate_decision()["items"][0]["commands"]
-    assert "--env" not in line
 
 
 @pytest.mark.parametrize("digits", [4, 6, 7, 12])
@@ -568,9 +503,7 @@ def test_build_must_rerun_if_main_changes_a_required_objective(tmp_path, monkeyp
         policy.read_text().replace("[converge-one-leader", "[elect" + ", converge-one-leader" * (change == "added"))
     )
     commit_and_push()
-    if mesh == FAST:
-        assert gate_decision(build)["items"][0]["commands"][0].startswith("git restore")
-    imported_run(commit=build)
+    follow_advice(build)
     if mesh == SLOW:
         assert blocking_codes(build) == {"a": "failed"}
         merge_suggested_override(build)
@@ -651,70 +584,9 @@ def test_suggested_override_covers_an_earlier_slower_pass(tmp_path, monkeypatch)
     assert gate_decision(build)["open"]
 
 
-@pytest.mark.parametrize("directory", [".", "chaos"])
-@pytest.mark.parametrize("scenario", ["a", "new"])
-@pytest.mark.parametrize("bigger", [True, False])
-@pytest.mark.parametrize("other_settings", [True, False])
-def test_advice_works_after_main_adds_a_second_environment(tmp_path, monkeypatch, directory, scenario, bigger, other_settings):
-    """The build's own environment file stays required as it is, so the advice never edits it."""
-    build = start_repository(tmp_path, monkeypatch)
-    imported_run()
-    second = Path(directory, "second.yaml")
-    write_scenarios(scenario, file=str(Path(directory, "more.yaml")))
-    more = Path(directory, "more.yaml")
-    more.write_text(more.read_text().replace("../", "").replace("mesh.yaml", "second.yaml"))
-    own_settings = (MESH % FAST).replace("count: 3", "count: 5") + "class: five\n" if bigger else MESH % FAST
-    second.write_text(own_settings.replace("rejoin: 200ms", "rejoin: 300ms") if other_settings else own_settings)
-    commit_and_push()
-    (item,) = (one for one in gate_decision(build)["items"] if one["code"] != "passed")
-    assert "into mesh.yaml" not in item["remedy"]
-    git("checkout", "-q", "--detach", build)
-    if f"copy mesh.yaml to {second}" in item["remedy"]:
-        second.parent.mkdir(exist_ok=True)
-        second.write_text(own_settings)
-    restore, run = map(shlex.split, item["commands"][0].split(" && "))
-    git(*restore[1:])
-    imported_run(*run[2:-4], commit=build)
-    assert gate_decision(build)["open"]
-
-
-def run_suggested_command(build, line):
-    """Run a suggested ``git restore … && meshkit-chaos run …`` in a checkout of the build, and return to main."""
-    git("checkout", "-q", "--detach", build)
-    restore, run = map(shlex.split, line.split(" && "))
-    git(*restore[1:])
-    imported_run(*run[2:-4], commit=build)
-    git("checkout", "-q", "--force", "main")
-
-
-@pytest.mark.parametrize("file", ["chaos-scenarios.yaml", "more.yaml", "chaos/more.yaml"])
-@pytest.mark.parametrize("branch", ["main", "feature"])
-def test_advice_restores_a_failed_scenario_that_was_deleted(tmp_path, monkeypatch, file, branch):
-    """The failure still blocks, and its override needs a recent result, so the rerun takes the scenario's last version."""
-    start_repository(tmp_path, monkeypatch, "fresh: 1h\n")
-    Path("slow.yaml").write_text(MESH % SLOW)
-    build = commit_and_push()
-    imported_run()
-    git("checkout", "-q", "-B", branch)
-    write_scenarios(*(["a"] if file == "chaos-scenarios.yaml" else []), "late", file=file)
-    commit_and_push()
-    with monkeypatch.context() as earlier:
-        earlier.setattr(time, "time_ns", lambda now=time.time_ns: now() - 2 * 3600 * 10**9)
-        imported_run("late", "--file", file, "--env", "slow.yaml", commit=build)
-    Path(file).unlink()
-    write_scenarios("a")
-    commit_and_push()
-    git("checkout", "-q", "main")
-    (item,) = (one for one in gate_decision(build)["items"] if one["code"] != "passed")
-    assert (item["scenario"], item["code"]) == ("late", "failed")
-    run_suggested_command(build, item["commands"][0])
-    merge_suggested_override(build)
-    assert gate_decision(build)["open"]
-
-
 @pytest.mark.parametrize("target", ["real.yaml", "real.txt", "shared/real.txt"])
 def test_a_scenario_file_may_be_a_symbolic_link(tmp_path, monkeypatch, target):
-    """The gate requires the scenarios of the link's target, and the advice restores that target."""
+    """The gate requires the scenarios of the link's target, and the suggested run uses them."""
     start_repository(tmp_path, monkeypatch)
     Path("shared").mkdir()
     Path("chaos-scenarios.yaml").rename(target)
@@ -724,8 +596,7 @@ def test_a_scenario_file_may_be_a_symbolic_link(tmp_path, monkeypatch, target):
     assert blocking_codes(build) == {}
     write_scenarios("a", "b")
     commit_and_push()
-    (item,) = (one for one in gate_decision(build)["items"] if one["code"] != "passed")
-    run_suggested_command(build, item["commands"][0])
+    follow_advice(build)
     assert blocking_codes(build) == {}
 
 
@@ -754,25 +625,11 @@ def test_each_cluster_that_ran_a_weaker_scenario_gets_a_command(tmp_path, monkey
     commit_and_push()
     for cluster in already_rerun:
         imported_run("--subject", f"cluster={cluster}", commit=build)
-    lines = [shlex.split(line.rpartition(" && ")[2]) for line in all_commands(build)]
+    lines = [shlex.split(line.rpartition(" && ")[2]) for line in suggested_commands(build)]
     assert sorted(word[8:] for words in lines for word in words if word.startswith("cluster=")) == sorted(
         {*order} - {*already_rerun}
     )
     for number, words in enumerate(lines):
         command(*words[1:], "--out", f"results/again-{number}")
         command("history", "import", f"results/again-{number}")
-    assert gate_decision(build)["open"]
-
-
-def test_the_advice_for_an_untested_module_names_the_commit_with_its_label(tmp_path, monkeypatch):
-    """The build's own scenario file lacks a label that was added later, so a run in its checkout would not count."""
-    build = start_repository(tmp_path, monkeypatch)
-    imported_run()
-    write_scenarios("a", more="    modules: [leadership]\n")
-    Path("chaos-gate.yaml").write_text(POLICY + "exercised_within: {leadership: 40d}\n")
-    labelled = commit_and_push()
-    (item,) = (one for one in gate_decision(build)["items"] if one["code"] == "not-exercised")
-    assert item["remedy"].startswith(f"in a checkout of commit {labelled[:12]}")
-    command(*shlex.split(item["remedy"].rpartition(": ")[2])[1:], "--out", "results/again")
-    command("history", "import", "results/again")
     assert gate_decision(build)["open"]

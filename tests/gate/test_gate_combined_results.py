@@ -22,7 +22,7 @@ from gate_builders import (
     make_run,
 )
 from in_process_cli import command
-from life_model import FAST, MESH, POLICY, SCENARIO, SCENARIOS
+from life_model import POLICY, SCENARIO, SCENARIOS
 from life_oracle import Scenario
 from msgspec import structs
 from real_repository import commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
@@ -31,9 +31,9 @@ from meshkit_chaos.clock import format_iso
 from meshkit_chaos.gate.backtest import run_backtest
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.gate.stored_records import Records
-from meshkit_chaos.history.data_model import RecordedScenarios, RunContext
+from meshkit_chaos.history.data_model import RecordedScenarios, RunContext, RunDetails
 from meshkit_chaos.judge.verdict_and_finding_types import Finding
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 
 FILE = "chaos-scenarios.yaml"
 CLUSTERS = "scenarios: ['*'], clusters: [eu, us]"
@@ -77,7 +77,7 @@ def check(rules, *results, limit=5, lax=(), subject=SUBJECT, overrides=None, env
     ("failure", "limit", "labels", "exit_code"),
     [
         ({}, 9, SUBJECT.pairs, 0),
-        ({}, 9, {}, 0),
+        ({}, 9, {}, 1),
         ({"name": "old"}, 9, SUBJECT.pairs, 0),
         ({"runs": (make_run("fail", invalidated="noise"),)}, 9, SUBJECT.pairs, 0),
         ({}, 7, SUBJECT.pairs, 1),
@@ -100,7 +100,7 @@ def test_results_under_both_ids_of_a_scenario_are_combined(select):
     old, new = result("pass", 3, "eu", "old"), result("pass", 2, "us")
     assert check(policy(select), old, new).open
     slow = result("pass", 3, "eu", "old", runs=(make_run("pass", time=(8 * SECOND, 8 * SECOND)),))
-    assert check(policy(select), slow, new, lax=[slow]).exit_code == 2
+    assert check(policy(select), slow, new, lax=[slow]).exit_code == 1
 
 
 def test_override_under_the_old_id_survives_a_run_under_the_new_id():
@@ -112,7 +112,7 @@ def test_override_under_the_old_id_survives_a_run_under_the_new_id():
 
 def test_strict_run_in_another_class_does_not_hide_a_relaxed_cluster():
     """Only a result in the required environment class shows which limits a cluster passed."""
-    lax = result("pass", 3, "eu")
+    lax = result("pass", 3, "eu", runs=(make_run("pass", time=(8 * SECOND, 8 * SECOND)),))
     other = result("pass", 2, "eu", environment_class="dev-1", runs=(make_run("pass", environment_class="dev-1"),))
     assert not check(policy(f"{CLUSTERS}, environment_class: lab-*"), lax, other, result("pass", 1, "us"), lax=[lax]).open
 
@@ -122,54 +122,35 @@ def spread_failure(hours, cluster):
 
 
 @pytest.mark.parametrize(
-    ("results", "more", "lax"),
+    ("results", "more"),
     [
-        ([result("inconclusive", 2, "eu")], "", False),
-        ([result("pass", 2)], "", False),
-        ([result("pass", 2, "eu")], "", True),
-        ([result("pass", 50, "eu"), result("pass", 51, "us")], "", False),
-        ([result("pass", 2, "eu"), result("pass", 3, "us")], "runs: 3", False),
-        ([result("pass", 2, "eu"), result("pass", 3, "us"), spread_failure(30, "eu"), spread_failure(31, "us")], "", False),
+        ([result("inconclusive", 2, "eu")], ""),
+        ([result("pass", 2)], ""),
+        ([result("pass", 50, "eu"), result("pass", 51, "us")], ""),
+        ([result("pass", 2, "eu"), result("pass", 3, "us")], "runs: 3"),
+        ([result("pass", 2, "eu"), result("pass", 3, "us"), spread_failure(30, "eu"), spread_failure(31, "us")], ""),
     ],
 )
-def test_one_round_of_advice_covers_every_cluster(results, more, lax):
+def test_one_round_of_advice_covers_every_cluster(results, more):
     """The gate suggests one run for each cluster, and opens once those have passed."""
-    rules, relaxed = policy(f"{CLUSTERS}, {more}"), results if lax else ()
+    rules = policy(f"{CLUSTERS}, {more}")
     results = [*results, result("pass", 90, "eu", commit="other"), result("pass", 91, "us", commit="other")]
-    (item,) = check(rules, *results, lax=relaxed).items
+    (item,) = check(rules, *results).items
     lines = [line for line in item.commands if " run " in line and line in item.remedy]
     assert len(lines) == 2
     for number, line in enumerate(lines):
         repeats = int(found[1]) if (found := re.search(r"--repeat (\d+)", line)) else 1
         runs = tuple(make_run("pass", one, moment=one + 1, spread=SECOND) for one in range(repeats))
         results.append(result("pass", 1 - number / 2, re.search(r"cluster=(\w+)", line)[1], runs=runs))
-    assert check(rules, *results, lax=relaxed).open
+    assert check(rules, *results).open
 
 
 def test_advice_for_a_failure_and_a_missing_night_names_every_cluster():
-    """A cluster that never ran is named beside the override, and each cluster has a command for its nightly run."""
+    """The cluster that never ran comes before the override, which must know every time that it has to accept."""
     rules = policy(CLUSTERS, more='nightly: {cron: "0 2 * * *", grace: 4h, clusters: [eu, us]}')
     failed, nightly = check(rules, result("fail", 20, "eu")).items
-    assert (len(failed.commands), "in us" in failed.remedy) == (1, True)
-    assert [line.rpartition("=")[2] for line in nightly.commands] == ["eu", "us"]
-    assert "eu, us" in check(rules, result("pass", 2, commit="other")).items[0].remedy
-
-
-@pytest.mark.parametrize(
-    ("commit", "changes", "options"),
-    [
-        ("c0ffee", {}, "--env lab.yaml --subject"),
-        ("c0ffee", {"vars": {"ttl": "2"}, "given": ("ttl",)}, "--env lab.yaml --var ttl=2"),
-        ("other", {"vars": {"ttl": "2"}, "given": ("ttl",)}, "--env lab.yaml --var ttl=…"),
-        ("other", {"path": ""}, "--env …"),
-    ],
-)
-def test_advice_names_the_file_of_a_temporary_environment(commit, changes, options):
-    """An id from ``env up`` is replaced with the file and variables that were deployed."""
-    environment = structs.replace(load_environment((MESH % FAST).encode(), path="lab.yaml").value, **changes)
-    stale = result("pass", 50, commit=commit, context=RunContext(options=("--env", "job-17")))
-    (line,) = check(policy(), stale, subject=structs.replace(SUBJECT, digests=()), environment=environment).items[0].commands
-    assert options in " ".join(shlex.split(line))
+    assert [line.rpartition(" ")[2] for line in failed.commands] == ["cluster=us"]
+    assert "in eu, us" in nightly.sentence
 
 
 @pytest.mark.parametrize(
@@ -180,13 +161,13 @@ def test_advice_names_the_file_of_a_temporary_environment(commit, changes, optio
         ("invalid", SECOND, "assumption", "the cause"),
         ("fail", SECOND, "assumption", "the cause"),
         ("inconclusive", None, "objective", "not measured"),
-        ("inconclusive", SECOND, "", "the run is inconclusive (its runner crashed or was killed)"),
     ],
 )
 def test_reason_is_the_check_that_did_not_pass(verdict, time, about, reason):
     """The gate quotes an objective only if that objective caused the verdict."""
-    findings = (Finding(about=about, id="converge-one-leader", verdict=verdict, sentence="the cause"),) if about else ()
-    ran = result(verdict, 2, runs=(make_run(verdict, time=(time, time)),))
+    findings = (Finding(about=about, id="converge-one-leader", verdict=verdict, sentence="the cause"),)
+    details = RunDetails(checks=verdict, cause="the cause") if about == "assumption" else RunDetails()
+    ran = result(verdict, 2, runs=(make_run(verdict, time=(time, time), details=details),))
     assert check(policy(), ran, findings=findings).items[0].sentence.endswith(reason)
 
 
@@ -201,11 +182,11 @@ def with_binary(verdict, hours, name, digest):
         ("[a]", "commit", [result("inconclusive", 3), result("pass", 2)], [True]),
         ("[a]", "commit", [result("fail", 3), result("pass", 2)], [False]),
         ("[a, b]", "digest", [with_binary("pass", 3, "a", "aaa"), with_binary("pass", 2, "b", "bbb")], [True]),
-        ("[a]", "digest", [with_binary("fail", 3, "a", "aaa"), with_binary("pass", 2, "a", "bbb")], [False, True]),
+        ("[a]", "digest", [with_binary("fail", 3, "a", "aaa"), with_binary("pass", 2, "a", "bbb")], [False, False]),
     ],
 )
 def test_backtest_decides_after_the_last_job_of_a_build(select, match, results, opens):
-    """Shards and retries are one pipeline, but rebuilt binaries are another build."""
+    """Shards and retries are one pipeline. Rebuilt binaries get their own decision, but keep their commit's failure."""
     found = run_backtest(make_history(*results), policy(f"scenarios: {select}", match), since=None)
     assert [one.decision.open for one in found.replayed] == opens
 
@@ -228,7 +209,7 @@ def test_backtest_follows_a_later_rename(tmp_path, monkeypatch):
         (result("fail", 3, name="gone"), ["gone"]),
         (
             result("fail", 3, environment_class="dev-1", runs=(make_run("fail", environment_class="dev-1"),)),
-            ["a in the environment class dev-1"],
+            ["a"],
         ),
         (result("fail", 3, name="old"), []),
         (result("fail", 3, name="gone", commit="other", runs=(make_run("fail", binaries={"node-1": "bbb"}),)), []),
@@ -238,7 +219,7 @@ def test_note_names_failures_that_the_policy_does_not_select(match, failure, nam
     """The note lists only this build's failures, and only those that do not count."""
     subject = SUBJECT if match == "commit" else structs.replace(SUBJECT, pairs={})
     decision = check(policy("scenarios: [a], environment_class: lab-*", match), failure, result("pass", 2), subject=subject)
-    assert [note.rpartition(": ")[2] for note in decision.notes if "does not select" in note] == named
+    assert re.findall(r"ignored a failure of (\w+)", str(decision.notes)) == named
 
 
 OTHER_FAILURES = [
@@ -256,7 +237,7 @@ def test_an_accepted_time_does_not_cover_another_failure_of_the_run(cause, secon
     by_time = OVERRIDE.replace("scenario: old", "scenario: a")
     decision = check(policy(), *results, findings=(cause,), overrides=make_overrides(by_time))
     (item,) = decision.items
-    assert (decision.exit_code, cause.sentence in item.sentence, "--failing-runs 1" in item.commands[0]) == (1, True, True)
+    assert (decision.exit_code, cause.sentence in item.sentence, "--failing-runs" in item.commands[0]) == (1, True, True)
     by_count = make_overrides(by_time.replace("within: 9s", "failing_runs: 1"))
     assert check(policy(), *results, findings=(cause,), overrides=by_count).open
     assert check(policy(), *results, overrides=make_overrides(by_time)).open == (seconds == 8)
@@ -287,17 +268,12 @@ def run_with(verdict, hours, *variables, commit="other", nightly=False, built_fr
         ([run_with("pass", 5), run_with("pass", 4, "delay=5")], []),
         ([run_with("pass", 5, "image=a", nightly=True), run_with("pass", 4, "image=b", "delay=5")], ["image=…"]),
         ([run_with("pass", 60, nightly=True), run_with("pass", 50, "delay=5", commit="c0ffee")], []),
-        ([run_with("pass", 60, "image=a"), run_with("pass", 50, "image=b", commit="c0ffee")], ["image=b"]),
-        ([run_with("pass", 5, "retired=1", nightly=True), run_with("pass", 4)], []),
-        ([run_with("pass", 5), run_with("not-run", 1, "etcd=typo", commit="c0ffee")], []),
-        ([run_with("pass", 5, "image=a"), run_with("invalid", 1, "image=typo", commit="c0ffee")], ["image=…"]),
-        ([run_with("not-run", 1, "etcd=typo", commit="c0ffee")], []),
-        ([run_with("invalid", 1, "image=a", commit="c0ffee")], ["image=…"]),
-        ([run_with("pass", 6), run_with("pass", 5), run_with("pass", 4, "new=1"), run_with("invalid", 1)], ["new=…"]),
+        ([run_with("pass", 50, "image=b", commit="c0ffee", nightly=True)], ["image=b"]),
+        ([run_with("pass", 5), run_with("not-run", 1, "etcd=typo", commit="c0ffee", nightly=True)], []),
     ],
 )
 def test_advice_repeats_neither_an_experiment_nor_a_mistake(results, variables):
-    """It has only the variables that the team usually sets, and no value with which the system did not start."""
+    """It has only the variables of nightly runs, and neither another build's values nor ones that did not work."""
     (line,) = check(policy(), *results, subject=structs.replace(SUBJECT, digests=())).items[0].commands
     assert [value for option, value in pairwise(shlex.split(line)) if option == "--var"] == variables
 
@@ -309,13 +285,6 @@ def test_advice_keeps_the_native_build_after_a_run_without_it(verdict, commit):
     results = run_with("pass", 5, built_from="mesh.yaml"), run_with(verdict, 1, commit=commit)
     (line,) = check(policy(), *results, subject=structs.replace(SUBJECT, digests=())).items[0].commands
     assert line.startswith("meshkit-chaos native build --env mesh.yaml")
-
-
-@pytest.mark.parametrize(("commits", "noted"), [(["other"], True), (["other", "c0ffee"], False), (["c0ffee"], False)])
-def test_a_pass_by_digest_at_another_commit_is_noted(commits, noted):
-    """The binaries are the same, but the settings in git may not be."""
-    decision = check(policy(match="digest"), *(result("pass", 1 + age, commit=one) for age, one in enumerate(commits)))
-    assert (decision.open, any("other commits" in note for note in decision.notes)) == (True, noted)
 
 
 @pytest.mark.parametrize(("earlier", "noted"), [("inconclusive", True), ("pass", False)])

@@ -357,11 +357,11 @@ def test_failure_blocks_under_any_name_of_its_commit(repository: Path) -> None:
     command("history", "prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", 1, "--yes")
     assert len(json.loads(command("history", "list", "--format", "json").out)) == 1
     ended = run_gate_check(subject="v1")
-    assert (ended.code, "that result has since been pruned" in ended.out) == (1, True)
+    assert (ended.code, "since pruned" in ended.out) == (1, True)
 
 
 def test_build_cannot_relax_its_own_limit() -> None:
-    """The limit on the protected branch applies until the change is merged there or an override accepts it."""
+    """The limit on the protected branch applies until the change is merged there."""
     file = write_scenario_files(
         Path("lab"), scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 5s}]"))
     )
@@ -371,16 +371,14 @@ def test_build_cannot_relax_its_own_limit() -> None:
     command("history", "import", "results/1")
     ended = run_gate_check("--policy-ref", "main")
     assert (ended.code, "converge-one-leader, within: 5 s → 6 s" in ended.out) == (2, True), ended.out
-    again = "test this build again with the scenario as it is defined there"
-    assert again in ended.out
-    assert "meshkit-chaos gate override leader-killed converge-one-leader --within 1.6s " in ended.out
+    assert "if the less strict version is intended, merge it first" in ended.out
     commit_all("reviewed")
     assert run_gate_check("--policy-ref", "main").code == 0
 
 
-@pytest.mark.parametrize(("limit", "code"), [("4900ms", 0), ("500ms", 2)])
+@pytest.mark.parametrize(("limit", "code"), [("4900ms", 0), ("500ms", 1)])
 def test_stricter_limit_is_applied_to_earlier_measurements(limit: str, code: int) -> None:
-    """An older pass still counts if its time meets the new limit. Otherwise the build must be tested again."""
+    """An older pass still counts if its time meets the new limit. Otherwise it is a failure."""
     file = write_scenario_files(
         Path("lab"), scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 5s}]"))
     )

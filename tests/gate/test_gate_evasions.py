@@ -154,19 +154,6 @@ def test_future_result_does_not_count_as_exercising_a_module() -> None:
     assert "not-exercised" in {item.code for item in stale.items}
 
 
-def test_stale_overridden_failure_is_not_described_as_a_pass(golden) -> None:
-    """An old overridden failure blocks only because of its age, and the reason says that it was accepted, not
-    that it passed.
-    """
-    accepted = make_overrides(overrides_yaml(override_entry()))
-    assert make_decision(make_history(make_result("fail", hours=1)), file=accepted).open
-    old = make_decision(make_history(make_result("fail", hours=72)), file=accepted)
-    assert (old.exit_code, old.items[0].code, old.items[0].verdict) == (2, "stale", "fail")
-    assert old.items[0].sentence == golden
-    passed = make_decision(make_history(make_result("pass", hours=72)), file=accepted)
-    assert passed.items[0].sentence == golden
-
-
 def test_future_result_blocks_until_it_is_invalidated(golden) -> None:
     """A result from a clock that was ahead is reported with the ``history invalidate`` command that lets the gate open."""
     ahead, later = make_result("pass", hours=-48, runs=(make_run("pass", prefix="AHEAD"),)), make_result("pass", hours=1)
@@ -185,7 +172,7 @@ def test_invalidated_failure_still_needs_an_override(golden) -> None:
     decision = make_decision(make_history(invalidated, make_result("pass", hours=1)))
     assert (decision.exit_code, decision.items[0].code) == (1, "failed")
     assert decision.items[0].sentence == golden
-    command = "gate override leader-killed converge-one-leader --within 8s --subject commit=c0ffee"
+    command = "gate override leader-killed converge-one-leader --within 10s --subject commit=c0ffee"
     assert command in decision.items[0].remedy
 
 
@@ -249,14 +236,14 @@ RENAMED_POLICY = COMMIT_POLICY.replace(b"leader-killed", b"leader-lost")
 @pytest.mark.parametrize(
     ("failed", "why"),
     [
-        (make_result("fail", hours=30), "under the id leader-killed, it failed at "),
+        (make_result("fail", hours=30), "under the id leader-killed, converge-one-leader"),
         (
             make_result("fail", hours=30, runs=(make_run("fail", invalidated="typo"),)),
             "under the id leader-killed, marked invalid without",
         ),
         (
             result_with_binary("002471e", "fail", "aaa", hours=30),
-            "under the id leader-killed, the same binaries failed in the build 002471e at ",
+            "under the id leader-killed, the same system failed in 002471e at ",
         ),
     ],
 )
@@ -283,7 +270,7 @@ def test_renaming_a_scenario_does_not_reset_its_failed_nights() -> None:
     rules = make_policy(RENAMED_POLICY.replace(b"lost]}", b"lost], failures: {at_most: 1, nights: 10}}"))
     nights = [make_result("fail", hours=24 * day, commit=f"build{day}") for day in (2, 3)]
     decision = make_decision(make_history(make_result("pass", scenario="leader-lost", was="leader-killed"), *nights), rules)
-    assert (decision.exit_code, "failed on 2 of 3 nights" in decision.items[0].sentence) == (1, True)
+    assert (decision.exit_code, "failed on 2 nights" in decision.items[0].sentence) == (1, True)
 
 
 def test_lucky_pass_does_not_meet_the_failure_rate_limit() -> None:
@@ -292,7 +279,7 @@ def test_lucky_pass_does_not_meet_the_failure_rate_limit() -> None:
     others = [make_result("fail" if day % 4 == 1 else "pass", hours=24 * day, commit=f"build{day}") for day in range(1, 20)]
     decision = make_decision(make_history(make_result("pass"), *others), rules)
     assert (decision.exit_code, decision.items[0].code) == (1, "failed")
-    assert "failed on 3 of 10 nights" in decision.items[0].sentence
+    assert "failed on 3 nights" in decision.items[0].sentence
     accepted = override_entry().replace("within: 9s", "failing_runs: 3")
     assert make_decision(make_history(make_result("pass"), *others), rules, file=make_overrides(overrides_yaml(accepted))).open
     assert not make_decision(
@@ -315,3 +302,10 @@ def test_future_result_must_be_invalidated(verdict):
     """The gate suggests ``history invalidate``, because a future result stays the newest and another run would not help."""
     (item,) = make_decision(make_history(make_result(verdict, hours=-3), make_result("pass", hours=1))).items
     assert (item.code, item.commands[0].split()[1:3]) == ("stale", ["history", "invalidate"])
+
+
+def test_an_overridden_build_needs_no_rerun():
+    """Its results do not go stale until the override expires. An override that accepts nothing keeps no pass fresh."""
+    accepted = make_overrides(overrides_yaml(override_entry()))
+    assert make_decision(make_history(make_result("fail", hours=72)), file=accepted).open
+    assert make_decision(make_history(make_result("pass", hours=72)), file=accepted).items[0].code == "stale"

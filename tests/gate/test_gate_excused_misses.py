@@ -30,6 +30,7 @@ from virtual_runs import invoke, scenario_file_text, scenario_text
 
 from fake_machine import IDLE, Load
 from meshkit_chaos.campaign.result_loader import read_results
+from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunDetails
@@ -71,7 +72,7 @@ def results(story: str) -> list[PastScenario]:
 
 def decide(some: list[PastScenario], policy: str = POLICY, overrides: str = "") -> Decision:
     file = make_overrides(overrides) if overrides else Overrides()
-    return make_decision(make_history(*some), make_policy(policy), file)
+    return make_decision(make_history(*some), make_policy(policy), file, Subject(pairs={"commit": "c0ffee"}))
 
 
 @pytest.mark.parametrize("story", ["E Q", "EQ", "E B B B", "EBBB", "E B U BB", "Q E q Q", "E e Q q", "U B", "UB", "UUB"])
@@ -148,7 +149,7 @@ def test_marking_a_run_as_invalid_does_not_clear_a_miss(story: str, invalidated:
 @pytest.mark.parametrize("story", ["E", "E B"])
 def test_an_override_accepts_the_measured_time(story: str) -> None:
     """The advice offers it, and a shorter time is not enough."""
-    assert "--within 7s" in decide(results(story)).items[0].commands[-1]
+    assert "--within 8.8s" in decide(results(story)).items[0].commands[-1]
     assert decide(results(story), overrides=OVERRIDE % "7s").open
     assert decide(results(story), overrides=OVERRIDE % "6s").exit_code == 2
 

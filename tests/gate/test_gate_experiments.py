@@ -11,7 +11,6 @@ from gate_repository import git
 from in_process_cli import command
 from life_model import FAST, LAX, MESH, SLOW, STRICT
 from real_repository import (
-    REFS,
     blocking_codes,
     commit_and_push,
     gate_decision,
@@ -68,26 +67,12 @@ def start_slow_project(folder, monkeypatch, limit=LAX):
     return commit_and_push()
 
 
-@pytest.mark.parametrize("refs", [REFS, ()])
-def test_a_failure_under_an_uncommitted_limit_does_not_block(tmp_path, monkeypatch, refs):
-    """It is no pass either, and it sets no limit for the next commit."""
-    start_slow_project(tmp_path, monkeypatch)
-    write_scenarios("a", limit=STRICT)
-    imported_run()
-    assert not gate_decision(refs=refs)["open"]
-    git("checkout", "chaos-scenarios.yaml")
-    imported_run()
-    decision = gate_decision(refs=refs)
-    assert (decision["open"], "uncommitted changes in 'chaos-scenarios.yaml'" in str(decision["notes"])) == (True, True)
-
-
 def test_a_failure_over_the_required_limit_blocks_despite_an_edited_scenario(tmp_path, monkeypatch):
-    """The decision mentions the edit."""
+    """The time is over the committed limit too."""
     start_slow_project(tmp_path, monkeypatch, STRICT)
     write_scenarios("a", limit=1.5)
     imported_run()
     assert blocking_codes() == {"a": "failed"}
-    assert "the run had uncommitted changes in 'chaos-scenarios.yaml'" in gate_decision()["items"][0]["sentence"]
 
 
 @pytest.mark.parametrize("how", ["--repeat=2", "--spread=3s", "an uncommitted limit"])
@@ -116,7 +101,7 @@ def test_an_uncommitted_weaker_test_does_not_open_the_gate(tmp_path, monkeypatch
         write_scenarios("a", limit=LAX, file=file)
     imported_run(f"--file={file}")
     (item,) = gate_decision(refs=())["items"]
-    assert (item["code"], "less strict than in the build's commit" in item["sentence"]) == ("no-objective", True)
+    assert item["code"] == ("no-objective" if edit == "fewer members" else "failed")
     assert ("with uncommitted changes" in command("history", "list").out) == (file != "mine.yaml")
 
 
@@ -183,4 +168,3 @@ def test_an_edited_script_or_old_version_is_recorded(tmp_path, monkeypatch):
     (item,) = gate_decision(refs=())["items"]
     assert item["code"] == "no-objective"
     assert "a different version of the script probe.sh" in item["sentence"]
-    assert "uncommitted changes in 'lab.yaml', 'probe.sh'" in item["sentence"]

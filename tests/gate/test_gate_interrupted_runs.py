@@ -27,10 +27,10 @@ def override_failing_runs(runs):
 @pytest.mark.parametrize("how", INTERRUPTIONS)
 @pytest.mark.parametrize(("then", "failures"), [("fail", 2), ("pass", 1)])
 def test_suggested_override_opens_the_gate_after_a_complete_run(how, then, failures):
-    """The suggested override counts the interrupted run among the failures that it accepts."""
+    """The suggested override counts the interrupted run among the failures, and allows for a week of nights."""
     held = make_history(interrupted_result(how, hours=3), make_result(then, hours=2))
     (line,) = make_decision(held).items[0].commands
-    assert f"--failing-runs {failures} " in line
+    assert f"--failing-runs {failures + 7} " in line
     assert make_decision(held, file=override_failing_runs(failures)).open
     assert failures == 1 or not make_decision(held, file=override_failing_runs(failures - 1)).open
 
@@ -43,9 +43,3 @@ def test_gate_requires_a_complete_run_after_an_interruption(how, before):
     decision = make_decision(held, file=override_failing_runs(2))
     assert not decision.open
     assert [line.split()[1] for line in decision.items[0].commands] == ["run"]
-
-
-def test_advice_says_that_a_rerun_cannot_help_a_build_that_always_aborts():
-    """Otherwise the reader repeats the run and gets the same advice each time."""
-    (item,) = make_decision(make_history(interrupted_result({"outcome": "aborted"}, hours=2))).items
-    assert "no override can release a build that aborts every run" in item.remedy

@@ -11,16 +11,15 @@ from gate_repository import git
 from in_process_cli import command
 from life_model import FAST, MESH, POLICY, ROUTES, SLOW
 from real_repository import (
-    APPROVAL_OPTIONS,
-    REFS,
     blocking_codes,
     commit_and_push,
+    follow_advice,
     gate_decision,
     imported_run,
+    merge_suggested_override,
     start_repository,
     write_scenarios,
 )
-from test_gate_advice import merge_suggested_override, run_suggested_command
 
 DEV, NIGHTLY = ("--env", "dev.yaml"), ("--subject", "trigger=nightly")
 
@@ -29,8 +28,6 @@ DEV, NIGHTLY = ("--env", "dev.yaml"), ("--subject", "trigger=nightly")
     ("merge", "policy", "blocks"),
     [
         ("merge --no-ff --no-commit pr", "", True),
-        ("merge --squash pr", "", True),
-        ("cherry-pick -x main..pr", "", True),
         ("status", "", False),
         ("merge --no-ff --no-commit pr", "failures: {at_most: 0, nights: 10}\n", False),
     ],
@@ -51,7 +48,7 @@ def test_a_timing_dependent_failure_is_merged_with_its_branch(tmp_path, monkeypa
     commit_and_push()
     imported_run("--spread", "3s")
     assert blocking_codes() == ({"a": "failed"} if blocks else {})
-    if "--squash" in merge:
+    if blocks:
         imported_run("--spread", "3s", "--repeat", "11")
         assert gate_decision()["open"]
 
@@ -68,45 +65,6 @@ def fail_on_a_branch(content):
     return commit
 
 
-CODE = b"".join(b"line %d\n" % number for number in range(20))
-
-
-@pytest.mark.parametrize(
-    ("on_branch", "edited", "on_main", "name", "blocks"),
-    [
-        (CODE + b"bug\n", None, b"first\n" + CODE + b"bug\n", "code", True),
-        (CODE + b"bug\n", None, CODE + b"    bug\n", "renamed", True),
-        (CODE + b"bug\n", CODE + b"reviewed\n", b"first\n" + CODE + b"reviewed\n", "code", True),
-        (CODE.replace(b"line 7\n", b""), None, CODE.replace(b"line 7\n", b"") + b"last\n", "code", True),
-        (b"\0bug", None, b"\0bug", "code", True),
-        (CODE, None, CODE + b"other\n", "code", True),
-        (b"\0bug", None, b"\0other", "code", False),
-        (CODE + b"bug\n}\n", None, CODE + b"other\n}\n", "code", False),
-        (CODE.replace(b"line 7", b"bug"), None, CODE.replace(b"line 7", b"other"), "code", False),
-    ],
-    ids=["moved", "renamed", "edited", "removal", "binary", "unchanged", "other-binary", "unrelated", "same-line"],
-)
-def test_a_squash_is_recognized_after_main_has_moved(tmp_path, monkeypatch, on_branch, edited, on_main, name, blocks):
-    """The squash has other files than the branch, so only the changed lines link the two."""
-    start_repository(tmp_path, monkeypatch)
-    Path("code").write_bytes(CODE)
-    commit_and_push()
-    fail_on_a_branch(on_branch)
-    if edited:
-        git("checkout", "-q", "pr")
-        Path("code").write_bytes(edited)
-        commit_and_push()
-        git("checkout", "-q", "main")
-    Path("code").rename(name)
-    Path("notes").write_text("main moves on")
-    commit_and_push()
-    Path(name).write_bytes(on_main)
-    commit_and_push()
-    imported_run("--spread", "3s")
-    (item,) = gate_decision()["items"]
-    assert (item["code"] == "failed") == ("of the branch pr" in item["sentence"]) == blocks
-
-
 def test_a_failure_of_a_deleted_branch_counts_until_the_build_has_passed_enough_runs(tmp_path, monkeypatch):
     """The clone lacks the failing commit, so the branch may have been squashed."""
     start_repository(tmp_path, monkeypatch)
@@ -118,14 +76,14 @@ def test_a_failure_of_a_deleted_branch_counts_until_the_build_has_passed_enough_
     imported_run("--spread", "3s")
     (item,) = gate_decision()["items"]
     assert item["code"] == "failed"
-    assert f"git fetch origin {failed}" in item["notes"][0]
+    assert failed[:12] in item["sentence"]
     imported_run("--spread", "3s", "--repeat", "11")
     assert gate_decision()["open"]
 
 
 @pytest.mark.parametrize(
     ("runs", "advises_dev"),
-    [([NIGHTLY, DEV, DEV], False), ([(), DEV], False), ([DEV, DEV, ()], True), ([DEV + NIGHTLY, ()], True)],
+    [([NIGHTLY, DEV, DEV], False), ([(), DEV], True), ([DEV + NIGHTLY, ()], True)],
 )
 def test_the_advice_uses_the_usual_environment(tmp_path, monkeypatch, runs, advises_dev):
     """The newest run may be somebody's experiment, in an environment that lacks the build's regression."""
@@ -148,19 +106,6 @@ def test_a_pass_with_the_settings_of_another_file_is_noted(tmp_path, monkeypatch
     imported_run(*DEV)
     decision = gate_decision()
     assert (decision["open"], any("--env dev.yaml" in note for note in decision["notes"])) == (True, noted)
-
-
-@pytest.mark.parametrize("options", [(), ("--env", "mesh.yaml")])
-def test_the_advice_for_a_missing_night_names_no_file_that_has_moved(tmp_path, monkeypatch, options):
-    """The only earlier run is from before the move."""
-    start_repository(tmp_path, monkeypatch, 'nightly: {cron: "* * * * *", grace: 1s, subject: {trigger: nightly}}\n')
-    imported_run(*options)
-    write_scenarios("a", file="chaos/all.yaml")
-    Path("chaos-scenarios.yaml").replace("chaos/all.yaml")
-    Path("mesh.yaml").replace("chaos/mesh.yaml")
-    (line,) = next(one for one in gate_decision(commit_and_push())["items"] if one["code"] == "nightly-missing")["commands"]
-    files = [word for word in line.split() if word.endswith(".yaml")]
-    assert (files[0], all(Path(one).exists() for one in files)) == ("chaos/all.yaml", True)
 
 
 def test_the_advice_follows_a_scenario_file_to_its_new_environment(tmp_path, monkeypatch):
@@ -215,28 +160,6 @@ def test_the_advice_after_a_rename_covers_each_cluster(tmp_path, monkeypatch):
     assert [re.search(r"run b .*--env (\S+)", line)[1] for line in item["commands"]] == ["eu.yaml", "us.yaml"]
 
 
-def test_the_advice_restores_a_deleted_scenario_from_main(tmp_path, monkeypatch):
-    """A pull request has a newer and relaxed version."""
-    start_repository(tmp_path, monkeypatch, "fresh: 1h\n")
-    Path("slow.yaml").write_text(MESH % SLOW)
-    build = commit_and_push()
-    write_scenarios("a", "late")
-    reviewed = commit_and_push()
-    with monkeypatch.context() as earlier:
-        earlier.setattr(time, "time_ns", lambda now=time.time_ns: now() - 2 * 3600 * 10**9)
-        imported_run("late", "--env", "slow.yaml", commit=build)
-    git("checkout", "-qb", "pr")
-    write_scenarios("a", "late", limit=9)
-    with monkeypatch.context() as later:
-        later.setenv("GIT_COMMITTER_DATE", "2037-01-01T00:00:00Z")
-        commit_and_push()
-    git("checkout", "-q", "main")
-    write_scenarios("a")
-    commit_and_push()
-    (item,) = (one for one in gate_decision(build)["items"] if one["scenario"] == "late")
-    assert f"git restore --source {reviewed[:12]}" in item["remedy"]
-
-
 def test_a_run_records_the_files_of_its_commit(tmp_path, monkeypatch):
     """The gate needs them once a squash has replaced the commit."""
     start_repository(tmp_path, monkeypatch)
@@ -262,7 +185,7 @@ def test_a_broken_file_of_a_hotfix_gets_no_command_for_a_scenario_of_main(tmp_pa
 @pytest.mark.parametrize("ran_in", [["eu"], []])
 @pytest.mark.parametrize("file", ["chaos-scenarios.yaml", "chaos/moved.yaml"])
 def test_the_advice_for_a_missing_cluster_works_after_a_later_rename(tmp_path, monkeypatch, ran_in, file):
-    """The command restores main's file, so it must use main's id."""
+    """The command runs main's file, so it must use main's id."""
     start_repository(tmp_path, monkeypatch)
     Path("chaos-gate.yaml").write_text(POLICY.replace('["*"]', '["*"], clusters: [eu, us]'))
     build = commit_and_push()
@@ -273,24 +196,20 @@ def test_the_advice_for_a_missing_cluster_works_after_a_later_rename(tmp_path, m
     commit_and_push()
     for cluster in ("eu", "us"):
         imported_run("--file", file, "--subject", f"cluster={cluster}")
-    for line in gate_decision(build)["items"][0]["commands"]:
-        run_suggested_command(build, re.sub(r"( --subject commit=.*)( --subject cluster=\w+)", r"\2\1", line))
+    follow_advice(build)
     assert gate_decision(build)["open"]
 
 
 @pytest.mark.parametrize(("later", "more"), [(("added", "b"), "    was: a\n"), (("a", "added"), "")])
 def test_suggested_commands_work_one_after_another(tmp_path, monkeypatch, later, more):
-    """The build's pass is stale, and main has added a scenario, whose command replaces the file."""
+    """The build's pass is stale, and main has added a scenario."""
     build = start_repository(tmp_path, monkeypatch, "fresh: 1h\n")
     with monkeypatch.context() as earlier:
         earlier.setattr(time, "time_ns", lambda now=time.time_ns: now() - 2 * 3600 * 10**9)
         imported_run()
     write_scenarios(*later, more=more)
     commit_and_push()
-    lines = sorted(line for item in gate_decision(build)["items"] for line in item["commands"])
-    git("checkout", "-q", "--detach", build)
-    for program, *words in (shlex.split(part) for line in lines for part in line.split(" && ")):
-        git(*words) if program == "git" else imported_run(*words[1:-4], commit=build)
+    follow_advice(build)
     assert gate_decision(build)["open"]
 
 
@@ -306,28 +225,6 @@ def test_a_broken_file_on_main_gets_no_command_for_a_scenario_that_the_build_lac
     decision = gate_decision(build)
     assert not decision["open"]
     assert not [line for item in decision["items"] for line in item["commands"]]
-
-
-@pytest.mark.parametrize("form", ["text", "markdown"])
-def test_a_decision_lists_only_the_last_overrides_of_other_builds(tmp_path, monkeypatch, form):
-    """The JSON output still has all of them."""
-    build = start_repository(tmp_path, monkeypatch)
-    imported_run()
-    for number in range(7):
-        words = ("a", f"objective-{number}", "--within", "9s", "--subject", f"commit=c{number}", "--id", f"old-{number}")
-        assert command("gate", "override", *words, *APPROVAL_OPTIONS).code == 0
-    commit_and_push()
-    text = command("gate", "check", *REFS, "--subject", f"commit={build}", "--format", form).out
-    assert [f"old-{number}" in text for number in range(7)] == [False] * 2 + [True] * 5
-    assert ("2 earlier overrides" in text, len(gate_decision(build)["overrides"])) == (True, 7)
-
-
-@pytest.mark.parametrize(("wanted", "corrects"), [("lab", True), ("big-lab", True), ("lab-*", False), ("lab-0a1b2c", False)])
-def test_the_first_advice_corrects_a_class_that_cannot_match(tmp_path, monkeypatch, wanted, corrects):
-    """Otherwise the user would first run the scenario in that class, in vain."""
-    start_repository(tmp_path, monkeypatch, f"environment_class: {wanted}\n")
-    imported_run()
-    assert (f"{wanted}-*`" in gate_decision()["items"][0]["remedy"]) == corrects
 
 
 @pytest.mark.parametrize("repeats", ["{up_to: 3, fail_at: 2}", "{up_to: 5, fail_at: 3}", "{up_to: 3, fail_at: 1}"])

@@ -176,23 +176,11 @@ ready: {http: {url: "http://${member.host}:${member.port.client}/"}}
     assert item["remedy"] == golden
 
 
-def test_the_command_for_a_missing_nightly_records_its_commit():
-    """The suggested nightly run records its commit, or its failure would belong to no build and would open the gate."""
-    Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + NIGHTLY)
-    commit_and_push()
-    imported_run()
-    (line,) = next(one for one in gate_decision()["items"] if one["code"] == "nightly-missing")["commands"]
-    Path("mesh.yaml").write_text(MESH % SLOW)
-    command(*line.split()[1:], "--out", "results/nightly")
-    command("history", "import", "results/nightly")
-    assert gate_decision()["exit_code"] == 1
-
-
 def test_variables_of_another_build_become_placeholders():
     """The suggested command leaves another build's variables blank, because one of them may name that build's binary."""
     Path("mesh.yaml").write_text(MESH % FAST + "vars: {binary: meshd}\n")
     commit_and_push()
-    imported_run("--var", "binary=builds/1/meshd")
+    imported_run("--var", "binary=builds/1/meshd", "--subject", "trigger=nightly")
     commit_and_push()
     assert "--var 'binary=…'" in gate_decision()["items"][0]["commands"][0]
     assert command("run", "--var", "binary=…").code == 4

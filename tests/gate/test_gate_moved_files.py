@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 
 import pytest
 from gate_repository import git
-from in_process_cli import command
 from life_model import FAST, LAX, MESH, POLICY, SLOW
-from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
+from real_repository import (
+    blocking_codes,
+    commit_and_push,
+    follow_advice,
+    imported_run,
+    start_repository,
+    write_scenarios,
+)
 
 MOVES = {
     "directory": [("chaos", "tests")],
@@ -44,21 +49,6 @@ def move(how):
     for old, new in MOVES[how]:
         git("mv", old, new)
     commit_and_push()
-
-
-def follow_advice(build):
-    """Run the suggested commands in a checkout of the build."""
-    lines = [line for item in gate_decision(build)["items"] for line in item["commands"]]
-    git("checkout", "-q", "--detach", build)
-    for number, line in enumerate(lines):
-        for program, *words in map(shlex.split, line.split(" && ")):
-            if program == "git":
-                git(*words)
-            else:
-                assert command(*words, "--out", f"results/again-{number}").code in (0, 1), line
-                command("history", "import", f"results/again-{number}")
-    git("clean", "-fdq", "--", "chaos", "tests")
-    git("checkout", "-qf", "main")
 
 
 @pytest.mark.parametrize("how", MOVES)

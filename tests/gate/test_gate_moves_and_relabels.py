@@ -74,19 +74,15 @@ def write_labelled(key, *, good, bad):
 @pytest.mark.parametrize(
     ("first", "changes", "blocks"),
     [
-        ("old", [("new", "new"), ("new", None)], True),
-        ("old", [("new", None)], True),
-        ("old", [("new", "new"), ("new", "other")], True),
-        ("old", [("mid", "mid"), ("new", None)], True),
-        ("other", [("new", "new"), ("new", None)], True),
+        ("old", [("old", None)], True),
+        ("old", [("old", "other")], True),
+        ("old", [("new", "new")], True),
+        ("other", [("new", "new")], True),
         ("other", [("new", "other"), ("new", None)], False),
     ],
 )
 def test_a_failure_stays_required_after_its_label_is_renamed(tmp_path, monkeypatch, key, first, changes, blocks):
-    """Deleting a failed scenario or its renamed label does not clear the failure.
-
-    One that was never selected does not block.
-    """
+    """A failure blocks if the policy selects the scenario by the labels that it had in the run, or by those it has now."""
     start_repository(tmp_path, monkeypatch)
     select_by(key, "old")
     write_labelled(key, good="old", bad=first)

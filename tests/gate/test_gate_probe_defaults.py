@@ -7,10 +7,8 @@ from pathlib import Path
 import pytest
 from real_repository import commit_and_push, start_repository
 
-from meshkit_chaos.gate.git_scenario_loader import GitScenarios
-from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.execution.given_build import open_required_tests
 from meshkit_chaos.gate.scenario_strictness import find_relaxations
-from meshkit_chaos.history.data_model import RecordedScenarios
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 
@@ -52,8 +50,7 @@ def test_only_another_need_is_a_relaxation(tmp_path, monkeypatch, probe, network
     file = "chaos-scenarios.yaml"
     Path("mesh.yaml").write_text(ENVIRONMENT + network)
     Path(file).write_text(SCENARIOS % (probe + committed))
-    sources = GitScenarios(Policy(path="chaos-gate.yaml", digest="", requirements=()), "origin/main", commit=commit_and_push())
+    sources, _ = open_required_tests(commit_and_push(), policy_ref="origin/main")
     environment = load_environment_file(Path("mesh.yaml"))
     (actual,) = load_scenarios((SCENARIOS % (probe + ran)).encode(), path=file, environment=environment).value.scenarios
-    recorded = RecordedScenarios(file=file, scenarios={"a": actual}, environments={"a": environment})
-    assert bool(find_relaxations(sources.find_committed(recorded, "a", "main").scenario, actual)) == relaxed
+    assert bool(find_relaxations(sources.scenario_in(sources.required.defined[0], environment), actual)) == relaxed

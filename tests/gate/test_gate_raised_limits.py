@@ -54,7 +54,7 @@ def test_a_faster_run_does_not_hide_a_time_over_the_real_limit(tmp_path, monkeyp
     write_scenarios(name, more="    was: a\n" if name == "z" else "")
     commit_and_push()
     run_with_election(FAST, build)
-    assert blocking_codes(build) == ({name: "no-objective"} if first == SLOW else {})
+    assert blocking_codes(build) == ({name: "failed"} if first == SLOW else {})
     too_small = ("gate", "override", name, "converge-one-leader", "--within", "2.5s", "--subject", f"commit={build}")
     assert command(*too_small, "--id", "too-small", *APPROVAL_OPTIONS).code == 0
     commit_and_push()

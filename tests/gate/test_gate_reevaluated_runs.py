@@ -1,7 +1,6 @@
 """A less strict run whose samples miss a required objective is a failure, which a luckier run does not clear."""
 
 import json
-import shlex
 from pathlib import Path
 
 import pytest
@@ -9,12 +8,13 @@ from gate_repository import git
 from in_process_cli import command
 from life_model import FAST, LAX, MESH, SLOW, STRICT
 from real_repository import (
-    APPROVAL_OPTIONS,
     blocking_codes,
     commit_and_push,
+    follow_advice,
     gate_decision,
     imported_ci_run,
     imported_run,
+    merge_suggested_override,
     start_repository,
 )
 
@@ -54,15 +54,6 @@ def run_weaker_then_required(replacements, *, election):
     git("checkout", "-q", "-f", "main")
     imported_run(commit=build, branch="feature")
     return build, run["run"]
-
-
-def merge_suggested_override(build):
-    """Run the one suggested command, merge its override, and return whether it needed a second approver."""
-    (line,) = gate_decision(build)["items"][0]["commands"]
-    second = ("--second-approver", "cy") if "--second-approver" in line else ()
-    assert command(*shlex.split(line.partition(" --reason")[0])[1:], *APPROVAL_OPTIONS, *second).code == 0
-    commit_and_push()
-    return bool(second)
 
 
 @pytest.mark.parametrize(("how", "invalidate"), [*((how, False) for how in WEAKENINGS), ("dropped", True)])
@@ -125,8 +116,7 @@ def test_an_override_of_a_renamed_objective_is_reported(tmp_path, monkeypatch):
     imported_run("--env", "slow.yaml")
     edit_scenarios({"{converge:": "{id: elect, converge:"})
     commit_and_push()
-    assert command("run", "--out", "results/new", "--subject", f"commit={build}").code == 0
-    assert command("history", "import", "results/new").code == 0
+    follow_advice(build)
     merge_suggested_override(build)
     (item,) = gate_decision(build)["items"]
     assert (item["code"], len(item["overrides"])) == ("waived", 1)
@@ -146,14 +136,14 @@ def test_a_renamed_probe_measures_the_same(tmp_path, monkeypatch, changes):
     assert gate_decision()["items"][0]["code"] == "failed"
 
 
-@pytest.mark.parametrize(("checkout", "label"), [(("-b", "fix/one"), "fix/one"), (("--detach",), "unmerged")])
-def test_the_advice_for_an_unmerged_commit_names_a_branch(tmp_path, monkeypatch, checkout, label):
+@pytest.mark.parametrize("checkout", [("-b", "fix/one"), ("--detach",)])
+def test_the_advice_for_an_unmerged_commit_names_a_branch(tmp_path, monkeypatch, checkout):
     """Without the label, the run would open or close the default branch's tickets."""
     start_repository(tmp_path, monkeypatch)
     imported_run()
     git("checkout", "-q", *checkout)
     git("commit", "-q", "--allow-empty", "-m", "change")
-    assert f"branch={label}" in gate_decision()["items"][0]["commands"][0].split()
+    assert "branch=unmerged" in gate_decision()["items"][0]["commands"][0].split()
 
 
 def test_a_build_that_is_too_old_for_a_scenario_is_advised_to_use_a_release_branch(tmp_path, monkeypatch):
@@ -163,7 +153,7 @@ def test_a_build_that_is_too_old_for_a_scenario_is_advised_to_use_a_release_bran
     commit_and_push()
     assert command("run", "--out", "results/new", "--subject", f"commit={build}").code == 2
     assert command("history", "import", "results/new").code == 0
-    assert "--subject branch=NAME" in gate_decision(build)["items"][0]["remedy"]
+    assert "release it from a release branch" in str(gate_decision(build)["items"][0]["notes"])
     git("update-ref", "refs/remotes/origin/release/1", build)
     git("checkout", "-q", build)
     imported_run(branch="release/1")

@@ -22,8 +22,8 @@ def test_later_cluster_does_not_hide_a_relaxed_limit_in_another(tmp_path: Path, 
         command("run", "--file", file, "--out", out, "--subject", "commit=c1", "--subject", f"cluster={cluster}")
         command("history", "import", out)
     ended = command("gate", "check", "--subject", "commit=c1", "--policy-ref", "main")
-    assert ended.code == 2, ended.out
-    assert "cluster eu: converge-one-leader, within: 500 ms →" in ended.out
+    assert ended.code == 1, ended.out
+    assert "but the required limit is 500 ms" in ended.out
 
 
 @pytest.mark.slow

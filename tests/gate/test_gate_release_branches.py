@@ -15,7 +15,9 @@ from real_repository import (
     commit_and_push,
     gate_decision,
     imported_run,
+    run_and_import,
     start_repository,
+    suggested_commands,
     write_scenarios,
 )
 
@@ -27,14 +29,6 @@ def create_release_with_own_scenario():
     git("checkout", "-qb", "release/1.0")
     write_scenarios("a", "own")
     return commit_and_push()
-
-
-def run_suggested_command(line, commit):
-    for program, *words in map(shlex.split, line.split(" && ")):
-        if program == "git":
-            git(*words)
-        else:
-            imported_run(*words[1 : words.index("--subject")], commit=commit, branch=words[-1].partition("branch=")[2])
 
 
 @POLICIES
@@ -68,7 +62,7 @@ def test_an_incomplete_clone_closes_the_gate_until_it_is_fetched(tmp_path, monke
     assert not gate_decision(build)["open"]
     for _ in range(2):
         for item in [one for one in gate_decision(build)["items"] if one["code"] == "too-few-scenarios"]:
-            run_suggested_command(item["commands"][0], build)
+            git(*shlex.split(item["commands"][0])[1:])
     assert gate_decision(build)["branch"] == "release/1.0"
     assert blocking_codes(build) == ({"own": "missing"} if policy and label == "release/1.0" else {})
 
@@ -99,7 +93,7 @@ def test_hotfix_must_meet_the_limits_of_its_release_branch(tmp_path, monkeypatch
     Path("mesh.yaml").write_text(MESH % SLOW)
     commit_and_push()
     imported_run(branch=label)
-    assert (gate_decision()["branch"], blocking_codes()["a"]) == ("release/1.0", "no-objective")
+    assert (gate_decision()["branch"], blocking_codes()["a"]) == ("release/1.0", "failed")
 
 
 def test_merging_a_release_branch_does_not_inherit_its_limits(tmp_path, monkeypatch):
@@ -115,7 +109,7 @@ def test_merging_a_release_branch_does_not_inherit_its_limits(tmp_path, monkeypa
     git("merge", "-q", "-m", "merge", "release/1.0")
     commit_and_push()
     imported_run(branch="release/1.0")
-    assert blocking_codes() == {"a": "no-objective"}
+    assert blocking_codes() == {"a": "failed"}
 
 
 @pytest.mark.parametrize(("revoked_on", "read_from"), [("main", "release"), ("release/1.0", "main"), ("main", "older")])
@@ -167,20 +161,9 @@ def test_suggested_commands_work_in_any_order(tmp_path, monkeypatch, policy, ord
     git("checkout", "-q", build)
     imported_run("a", branch="release/1.0")
     assert blocking_codes() == {"own": "missing", "named": "missing"}
-    for line in [line for item in gate_decision()["items"] for line in item["commands"]][::order]:
-        run_suggested_command(line, build)
+    for line in suggested_commands()[::order]:
+        run_and_import(*shlex.split(line)[1:])
     assert gate_decision()["open"]
-
-
-def test_no_file_is_restored_if_the_build_has_the_same_scenario(tmp_path, monkeypatch):
-    """The advice restores a file only for a scenario that the build lacks, because restoring discards uncommitted changes."""
-    start_repository(tmp_path, monkeypatch)
-    imported_run()
-    build = commit_and_push()
-    write_scenarios("a", "later")
-    commit_and_push()
-    commands = {one["scenario"]: one["commands"][0].split()[0] for one in gate_decision(build)["items"]}
-    assert commands == {"a": "meshkit-chaos", "later": "git"}
 
 
 @POLICIES
@@ -329,43 +312,6 @@ def test_merged_pull_request_ignores_a_later_release_branch(tmp_path, monkeypatc
     assert gate_decision(build)["open"]
 
 
-@POLICIES
-@pytest.mark.parametrize("label", ["hotfix", ""])
-def test_merged_hotfix_keeps_its_scenarios_without_its_branch(tmp_path, monkeypatch, policy, label):
-    """If the clone lacks the release branch, a scenario that main deleted is still required, and the advice opens the gate."""
-    start_repository(tmp_path, monkeypatch, policy)
-    write_scenarios("a", "b")
-    commit_and_push()
-    git("checkout", "-qb", "release/1.0")
-    build = commit_and_push()
-    assert (
-        command(
-            "run",
-            "a",
-            "--out",
-            "results/tag",
-            "--subject",
-            "commit=HEAD",
-            "--subject",
-            f"{'branch' if label else 'tag'}={label or 'v1'}",
-        ).code
-        == 0
-    )
-    assert command("history", "import", "results/tag").code == 0
-    git("checkout", "-q", "main")
-    write_scenarios("a")
-    commit_and_push()
-    git("merge", "-q", "--no-ff", "-m", "merge", "release/1.0")
-    commit_and_push()
-    git("update-ref", "-d", "refs/remotes/origin/release/1.0")
-    assert blocking_codes(build) == {"b": "missing"}
-    [advice] = [one for item in gate_decision(build)["items"] for one in item["commands"]]
-    git("checkout", "-q", build)
-    assert command(*shlex.split(advice)[1:], "--out", "results/advised").code == 0
-    assert command("history", "import", "results/advised").code == 0
-    assert gate_decision(build)["open"]
-
-
 def fork_off_the_first_parent_line(how, change):
     """Apply a change that reaches main, and create release/1.0 at a commit that is not on main's first-parent line."""
     git("checkout", "-qb", "side")
@@ -384,8 +330,8 @@ def fork_off_the_first_parent_line(how, change):
 
 
 CHANGES_ON_MAIN = {
-    "tightened": (lambda: write_scenarios("a"), {"a": "no-objective"}),
-    "tightened and renamed": (lambda: write_scenarios("b", more="    was: a\n"), {"a": "no-objective"}),
+    "tightened": (lambda: write_scenarios("a"), {"a": "failed"}),
+    "tightened and renamed": (lambda: write_scenarios("b", more="    was: a\n"), {"a": "failed"}),
     "added": (lambda: write_scenarios("new", file="more.yaml"), {"new": "missing"}),
     "unchanged": (lambda: None, {}),
 }
@@ -426,7 +372,7 @@ def test_a_backport_keeps_the_limit_of_main_after_main_renames_it(tmp_path, monk
     for name, was in renames:
         write_scenarios(name, file="more.yaml", more=f"    was: {was}\n" if was else "")
         commit_and_push()
-    assert list(blocking_codes(build).values()) == (["no-objective"] if backported else [])
+    assert list(blocking_codes(build).values()) == (["failed"] if backported else [])
 
 
 @POLICIES

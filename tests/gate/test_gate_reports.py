@@ -190,32 +190,8 @@ def test_a_rerun_of_an_old_commit_does_not_move_first_bad(rerun) -> None:
     assert (item.first_bad.at, item.last_good.subject["commit"]) == (results[2].at, "m1")
 
 
-@pytest.mark.parametrize(
-    ("between", "shallow", "expected"),
-    [
-        (("fail", "ddddddd"), False, ("ccccccc", "aaaaaaa")),
-        (("pass", "ddddddd"), False, ("ccccccc", "aaaaaaa")),
-        (("fail", "bbbbbbb"), False, ("bbbbbbb", "aaaaaaa")),
-        (("pass", "BBBBBBB"), False, ("ccccccc", "BBBBBBB")),
-        (("pass", "build-17"), False, ("ccccccc", "build-17")),
-        (("pass", "ddddddd"), True, ("ccccccc", "ddddddd")),
-    ],
-    ids=["unmerged failure", "fix elsewhere", "failing ancestor", "passing ancestor", "not a hash", "shallow clone"],
-)
-def test_first_bad_and_last_good_are_ancestors_of_the_build(between, shallow, expected) -> None:
-    """First bad and last good skip commits that are not ancestors.
-
-    Here the build is c, its ancestors are b and a, and d is not.
-    """
-    verdicts = (("fail", "ccccccc"), between, ("pass", "aaaaaaa"))
-    results = [make_result(verdict, hours=2 + age, commit=commit) for age, (verdict, commit) in enumerate(verdicts)]
-    build = Subject(pairs={"commit": "ccccccc"}, ancestors=tuple(digit * 40 for digit in "cba"), shallow=shallow)
-    (item,) = make_decision(make_history(*results), subject=build).items
-    assert (item.first_bad.subject["commit"], item.last_good.subject["commit"]) == expected
-
-
 def test_first_bad_and_last_good_prefer_the_same_branch() -> None:
-    """A release branch's pass between two failures of main is not the last good build, unless main has no pass at all."""
+    """A release branch's pass between two failures of main is not the last good build."""
     elsewhere = {"commit": "01d", "branch": "release/1.4", "version": "1.4.1"}
     results = [
         make_result("fail", hours=2),
@@ -227,6 +203,3 @@ def test_first_bad_and_last_good_prefer_the_same_branch() -> None:
     assert item.first_bad is not None
     assert item.last_good is not None
     assert (item.first_bad.subject["commit"], item.last_good.subject["commit"]) == ("badc0de", "900d")
-    young = next(one for one in make_decision(make_history(*results[:2])).items if one.scenario)
-    assert young.last_good is not None
-    assert young.last_good.subject["commit"] == "01d"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from life_model import FAST, MESH, POLICY, SLOW
-from real_repository import commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
+from real_repository import commit_and_push, follow_advice, gate_decision, imported_run, start_repository, write_scenarios
 
 
 @pytest.mark.parametrize("repeats", ["", "    repeats: {up_to: 3, fail_at: 2}\n"])
@@ -24,8 +24,7 @@ def test_one_suggested_run_is_enough(tmp_path, monkeypatch, repeats, earlier):
     if earlier == "weaker":
         file.write_text(file.read_text().replace("hold: 5s", "hold: 6s"))
         commit_and_push()
-    (line,) = gate_decision(build)["items"][0]["commands"]
-    for _ in range(2 if earlier == "fail" else 1):  # the advice is to repeat a command that fails
-        imported_run(*line.partition("meshkit-chaos run ")[2].partition(" --subject")[0].split(), commit=build)
+    for _ in range(2 if earlier == "fail" else 1):  # a failure ends the repeats
+        follow_advice(build)
     decision = gate_decision(build)
     assert "gate override" in decision["items"][0]["commands"][0] if earlier == "fail" else decision["open"]

@@ -12,6 +12,7 @@ from real_repository import (
     APPROVAL_OPTIONS,
     blocking_codes,
     commit_and_push,
+    follow_advice,
     gate_decision,
     imported_run,
     start_repository,
@@ -156,7 +157,7 @@ def test_a_branch_named_like_a_release_grants_no_override(tmp_path, monkeypatch)
 @pytest.mark.parametrize("label", ["release/1.0", "refs/tags/v1.0.1", "main", "feature"])
 @pytest.mark.parametrize("policy", ["", 'branches: ["release/*"]\n'])
 def test_hotfix_belongs_to_its_release_branch_despite_run_labels(tmp_path, monkeypatch, policy, label):
-    """The hotfix's own scenario is required, and the suggested command names the release branch and restores no file."""
+    """The hotfix's own scenario is required, and the suggested command names the release branch."""
     start_repository(tmp_path, monkeypatch, policy)
     git("checkout", "-qb", "release/1.0")
     write_scenarios("a", "own")
@@ -164,7 +165,7 @@ def test_hotfix_belongs_to_its_release_branch_despite_run_labels(tmp_path, monke
     imported_run("a", branch=label)
     found = gate_decision()
     (item,) = (one for one in found["items"] if one["code"] != "passed")
-    assert item["commands"] == [f"meshkit-chaos run own --subject commit={hotfix} --subject branch=release/1.0"]
+    assert item["commands"] == [f"meshkit-chaos run own --build {hotfix} --policy-ref origin/main --subject branch=release/1.0"]
     assert found["branch"] == "release/1.0"
 
 
@@ -180,32 +181,29 @@ def test_a_new_release_branch_inherits_the_failing_nights_of_main(tmp_path, monk
     assert blocking_codes() == {"a": "failed"}
 
 
-@pytest.mark.parametrize(("limit", "missing"), [(2, True), (LAX, False)])
-def test_stricter_scenario_of_the_same_id_must_also_run(tmp_path, monkeypatch, limit, missing):
-    """A stricter scenario with the same id in another file needs its own run, but an equally strict copy does not."""
+@pytest.mark.parametrize("limit", [2, LAX])
+def test_each_file_with_the_same_id_must_run(tmp_path, monkeypatch, limit):
+    """A scenario with the same id in another file needs its own run."""
     start_repository(tmp_path, monkeypatch)
     write_scenarios("a", limit=LAX)
     write_scenarios("a", limit=limit, file="other.yaml")
     commit_and_push()
     imported_run()
-    assert blocking_codes() == ({"a": "missing"} if missing else {})
+    assert blocking_codes() == {"a": "missing"}
     imported_run("--file", "other.yaml")
     assert blocking_codes() == {}
 
 
-def test_advice_restores_a_moved_environment_with_its_scenarios(tmp_path, monkeypatch):
-    """The suggested command restores both moved files, because the old build has neither at the new path."""
+def test_advice_works_after_both_files_moved(tmp_path, monkeypatch):
+    """The old build has neither file at the new path."""
     old = start_repository(tmp_path, monkeypatch)
     imported_run()
     write_scenarios("a", "new")
     Path("chaos").mkdir()
     git("mv", "chaos-scenarios.yaml", "mesh.yaml", "chaos")
     commit_and_push()
-    (line,) = next(one for one in gate_decision(old)["items"] if one["scenario"] == "new")["commands"]
-    git("checkout", "-q", old)
-    restore, run = (words.split()[1:] for words in line.split(" && "))
-    git(*restore)
-    assert command(*run, "--out", "results/again").code == 0
+    follow_advice(old)
+    assert gate_decision(old)["open"]
 
 
 def test_policy_with_explicit_ids_ignores_examples_and_broken_files(tmp_path, monkeypatch):
@@ -238,7 +236,7 @@ def test_merging_a_release_branch_back_does_not_move_its_fork_point(tmp_path, mo
     git("checkout", "-q", "main")
     git("merge", "-q", "--no-ff", "-s", "ours", "-m", "merge back", "release/1.0")
     commit_and_push()
-    assert blocking_codes(build) == {"a": "no-objective"}
+    assert blocking_codes(build) == {"a": "failed"}
     assert gate_decision(build)["items"][0].get("last_good") is None  # it would name the blocked build
 
 

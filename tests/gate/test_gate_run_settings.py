@@ -1,8 +1,7 @@
-"""Tests that a pass must use the build's own settings, and that the advice for an old build restores whatever else it needs."""
+"""Tests that a pass must use the build's own settings, and that the suggested run supplies whatever else an old build needs."""
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 
 import pytest
@@ -11,9 +10,9 @@ from in_process_cli import command
 from life_model import FAST, MESH, SLOW
 from real_repository import (
     APPROVAL_OPTIONS,
-    REFS,
     blocking_codes,
     commit_and_push,
+    follow_advice,
     gate_decision,
     imported_run,
     start_repository,
@@ -32,26 +31,6 @@ def replace_in_file(file, old, new):
 def git_move(old, new):
     Path(new).parent.mkdir(exist_ok=True)
     git("mv", old, new)
-
-
-def follow_advice(build, *, checkout=""):
-    """Run each item's first suggested command, and return the commands.
-
-    They run in a clean checkout of ``checkout``, by default the build. With ``checkout=None`` they run in the current working
-    tree.
-    """
-    lines = [item["commands"][0] for item in gate_decision(build)["items"] if item["commands"]]
-    if checkout is not None:
-        git("checkout", "-q", "-f", checkout or build)
-    for line in lines:
-        *restores, run = (shlex.split(words)[1:] for words in line.split(" && "))
-        for restore in restores:
-            git(*restore)
-        out = f"results/{len(list(Path('results').glob('*')))}"
-        ran = command(*run, "--out", out)
-        assert ran.code in {0, 1}, ran
-        assert command("history", "import", out).code == 0
-    return lines
 
 
 @pytest.mark.parametrize("lab", ["an untracked copy", "committed on main", "a new cluster's file"])
@@ -74,23 +53,6 @@ def test_file_that_the_build_lacks_cannot_supply_later_settings(tmp_path, monkey
     assert blocking_codes(build) == ({} if own == later else {"a": "other-subject"})
     assert not any("--env" in line for line in follow_advice(build))
     assert blocking_codes(build) == after_advice
-
-
-@pytest.mark.parametrize("later", [FAST, SLOW])
-def test_advice_after_a_class_rename_keeps_the_builds_settings(tmp_path, monkeypatch, later):
-    """If the build passed only in the old environment class, the advice takes the new class from main but not its settings."""
-    build = start_repository(tmp_path, monkeypatch)
-    imported_run()
-    Path("mesh.yaml").write_text(MESH % later + "class: lab\n")
-    replace_in_file("chaos-gate.yaml", '["*"]', '["*"], environment_class: "lab-*"')
-    commit_and_push()
-    (item,) = gate_decision(build)["items"]
-    assert (item["code"], "copy only `class`" in item["remedy"]) == ("other-class", later == SLOW)
-    assert ("`class: lab`" in item["remedy"]) == (later == SLOW)
-    git("checkout", "-q", build)
-    Path("mesh.yaml").write_text(MESH % FAST + "class: lab\n" * (later == SLOW))
-    follow_advice(build, checkout=None)
-    assert blocking_codes(build) == {}
 
 
 @pytest.mark.parametrize("where", ["main's tip", "an earlier commit of main", "a moved file", "before the build"])
@@ -136,16 +98,6 @@ def test_decision_notes_a_variable_that_overrides_the_file(tmp_path, monkeypatch
     assert (found["open"], any("--var tier=" in note for note in found["notes"])) == (True, noted)
 
 
-def test_the_decision_shows_settings_that_were_never_committed(tmp_path, monkeypatch, golden):
-    """A CI job's pass with uncommitted settings counts, with a note, because a pipeline may fill in the file before it runs."""
-    start_repository(tmp_path, monkeypatch)
-    monkeypatch.setenv("CI", "true")
-    replace_in_file("mesh.yaml", "rejoin: 200ms", "rejoin: 100ms")
-    imported_run()
-    assert gate_decision()["open"]
-    assert gate_decision()["notes"][1:] == golden
-
-
 @pytest.mark.parametrize("known_by", ["names: [etcd_server_is_leader]", "exposition: page.txt"])
 @pytest.mark.parametrize("moved", [False, True])
 def test_a_new_scenario_can_use_a_metric_that_main_declared(tmp_path, monkeypatch, known_by, moved):
@@ -169,24 +121,6 @@ def test_a_new_scenario_can_use_a_metric_that_main_declared(tmp_path, monkeypatc
     assert blocking_codes(build) == {}
 
 
-def test_the_advice_restores_the_scripts_that_main_added(tmp_path, monkeypatch):
-    """The advice restores new scripts that the environment names, but not unrelated files or ones that the
-    build already has.
-    """
-    start_repository(tmp_path, monkeypatch)
-    Path("tools").mkdir()
-    Path("tools/old.sh").write_text("old")
-    build = commit_and_push()
-    imported_run()
-    for name in ("old.sh", "drain-node-1.sh", "unrelated.sh"):
-        Path("tools", name).write_text("new")
-    lever = '{do: ["${environment.dir}/tools/drain-${member.name}.sh"], check: {command: [tools/old.sh]}}'
-    Path("mesh.yaml").write_text(MESH % FAST + f"named_levers:\n  drain: {lever}\n")
-    commit_and_push()
-    (line,) = gate_decision(build)["items"][0]["commands"]
-    assert shlex.split(line.partition(" && ")[0])[5:] == ["chaos-scenarios.yaml", "mesh.yaml", "tools/drain-node-1.sh"]
-
-
 @pytest.mark.parametrize("later", [FAST, SLOW])
 def test_the_advice_covers_an_environment_that_was_passed_with_env(tmp_path, monkeypatch, later):
     """The advice handles an ``--env`` file to which main has since added members, with or without changing its settings."""
@@ -196,11 +130,8 @@ def test_the_advice_covers_an_environment_that_was_passed_with_env(tmp_path, mon
     imported_run("--env", "eu.yaml")
     Path("eu.yaml").write_text((MESH % later).replace("count: 3", "count: 5"))
     commit_and_push()
-    (item,) = gate_decision(build)["items"]
-    assert ("(node-4, node-5) from eu.yaml" in item["remedy"]) == (later == SLOW)
-    if later == FAST:
-        follow_advice(build)
-        assert blocking_codes(build) == {}
+    assert "--env eu.yaml" in follow_advice(build)[0]
+    assert blocking_codes(build) == {}
 
 
 @pytest.mark.parametrize("change", ["hold: 6s", "hold: 5s"])
@@ -218,44 +149,6 @@ def test_more_runs_use_the_required_scenario_after_its_file_moved(tmp_path, monk
     assert blocking_codes(build) == {"a": "too-few-runs"}
     follow_advice(build)
     assert blocking_codes(build) == {}
-
-
-@pytest.mark.parametrize("moved", [("chaos-scenarios.yaml",), ("eu.yaml",), ("chaos-scenarios.yaml", "eu.yaml")])
-def test_the_command_for_a_missing_nightly_uses_the_paths_of_main(tmp_path, monkeypatch, moved):
-    """The command for a missing nightly run works in a checkout of main, which has moved files since the build."""
-    start_repository(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", grace: 1s, subject: {trigger: nightly}}\n')
-    Path("eu.yaml").write_text(MESH % FAST)
-    build = commit_and_push()
-    imported_run("--env", "eu.yaml")
-    for name in moved:
-        git_move(name, f"new-{name}")
-    commit_and_push()
-    assert blocking_codes(build) == {"": "nightly-missing"}
-    follow_advice(build, checkout="main")
-    assert blocking_codes(build) == {}
-
-
-def test_each_suggested_command_ends_its_line(tmp_path, monkeypatch):
-    """Each of two alternative commands ends its line, and the Markdown summary keeps them whole, however long they are."""
-    start_repository(tmp_path, monkeypatch)
-    git("checkout", "-q", "-b", "feature")
-    write_scenarios("a", limit=5)
-    commit_and_push()
-    imported_run(branch="feature")
-    check = (
-        "gate",
-        "check",
-        *REFS,
-        "--subject",
-        "commit=HEAD",
-        "--subject",
-        f"note={'x' * 200}",
-        "--subject",
-        f"z={'y' * 200}",
-    )
-    lines = command(*check).out.splitlines()
-    assert sum("meshkit-chaos " in line and "; or" not in line.partition("meshkit-chaos ")[2] for line in lines) == 2
-    assert "approver … |" in command(*check, "--format", "markdown").out
 
 
 def test_a_lost_shard_of_a_file_that_main_moved_gets_a_command(tmp_path, monkeypatch):
@@ -303,30 +196,6 @@ def test_advice_for_a_missing_cluster_uses_its_own_environment(tmp_path, monkeyp
     assert ("--env us.yaml" in line, blocking_codes(build)) == (True, after_advice)
 
 
-def test_advice_for_a_cluster_that_never_ran_mentions_env_option(tmp_path, monkeypatch):
-    """The remedies for both the scenario and the nightly run ask for the cluster's ``--env`` file."""
-    start_repository(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", grace: 1s, clusters: [eu, us]}\n')
-    replace_in_file("chaos-gate.yaml", '["*"]', '["*"], clusters: [eu, us]')
-    commit_and_push()
-    imported_run("--subject", "cluster=eu")
-    assert ["--env" in item["remedy"] for item in gate_decision()["items"]] == [True, True]
-
-
-@pytest.mark.parametrize("changed", ["ctl.sh", "other.sh"])
-def test_the_advice_names_a_changed_script_of_a_new_scenario(tmp_path, monkeypatch, changed):
-    """The remedy names a changed script but does not restore it, because it may also hold the build's settings."""
-    start_repository(tmp_path, monkeypatch)
-    for name in ("ctl.sh", "other.sh"):
-        Path(name).write_text("old")
-    build = commit_and_push()
-    imported_run()
-    Path(changed).write_text("new")
-    write_scenarios("a", "new", more='    prerequisites: [{check: {command: ["${environment.dir}/ctl.sh", ready]}}]\n')
-    commit_and_push()
-    item = next(one for one in gate_decision(build)["items"] if one["scenario"] == "new")
-    assert (changed in item["remedy"], changed in item["commands"][0]) == (changed == "ctl.sh", False)
-
-
 @pytest.mark.parametrize("branch", ["release/1.0", "feature"])
 @pytest.mark.parametrize("how", ["edited", "moved", "copied"])
 @pytest.mark.parametrize(("own", "after_advice"), [(SLOW, {"a": "failed"}), (FAST, {})])
@@ -344,7 +213,7 @@ def test_a_branch_cannot_pass_by_naming_an_easier_environment_file(tmp_path, mon
     Path(file).write_text(text.replace("mesh.yaml", "dev.yaml"))
     build = commit_and_push()
     imported_run("--file", file, branch=branch)
-    assert blocking_codes(build) == {"a": "other-subject"}
+    assert blocking_codes(build) == {"a": "no-objective"}
     follow_advice(build)
     assert blocking_codes(build) == after_advice
 
@@ -396,22 +265,6 @@ def test_a_renamed_file_cannot_supply_later_settings(tmp_path, monkeypatch, poli
     assert blocking_codes(build) == {"a": "other-subject"}
     (line,) = follow_advice(build)
     assert (f"--env {renamed}" in line, blocking_codes(build)) == (True, after_advice)
-
-
-def test_advice_after_a_pass_with_later_settings_keeps_to_the_required_class(tmp_path, monkeypatch):
-    """A plain run of the hotfix would have the old class, and could never count."""
-    start_repository(tmp_path, monkeypatch, "environment_class: new*\n")
-    git("checkout", "-qb", "release/1")
-    build = commit_and_push()
-    git("checkout", "-q", "main")
-    Path("mesh.yaml").write_text((MESH % FAST).replace("200ms", "100ms") + "class: new\n")
-    commit_and_push()
-    imported_run(commit=build, branch="release/1")
-    (item,) = gate_decision(build)["items"]
-    assert (item["code"], item["commands"], "copy the build's own" in item["remedy"]) == ("other-class", [], True)
-    Path("copy.yaml").write_text(MESH % FAST + "class: new\n")
-    imported_run("--env", "copy.yaml", commit=build, branch="release/1")
-    assert gate_decision(build)["open"]
 
 
 @pytest.mark.parametrize("options", [(), ("--env", "mesh.yaml")])

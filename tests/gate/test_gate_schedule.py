@@ -86,7 +86,7 @@ def test_missing_nightly_run_closes_the_gate(hours: float, trigger: str, code: i
     missing = [item for item in decision.items if item.code == "nightly-missing"]
     assert bool(missing) == (code == 2)
     assert all("due at 2026-11-25 02:00Z" in item.sentence for item in missing)
-    assert all(item.commands == ("meshkit-chaos run --subject commit=HEAD --subject trigger=nightly",) for item in missing)
+    assert all("start the nightly pipeline" in item.remedy for item in missing)
 
 
 @pytest.mark.parametrize("before", [(), (78,)], ids=["the first night ever", "after a missing night"])

@@ -145,15 +145,13 @@ def import_invalid_run():
     assert (ran.code, command("history", "import", "results/invalid").code) == (2, 0)
 
 
-@pytest.mark.parametrize(
-    ("runs", "steps"), [((import_invalid_run, imported_run), ["gate"]), ((imported_run, import_invalid_run), ["run", "gate"])]
-)
-def test_an_invalid_run_is_no_dead_end_for_an_override(runs, steps):
-    """An override still works after an invalid run, but if that run is the newest, the gate first requires another run."""
+@pytest.mark.parametrize("runs", [(import_invalid_run, imported_run), (imported_run, import_invalid_run)])
+def test_an_invalid_run_is_no_dead_end_for_an_override(runs):
+    """An override still works before and after an invalid run of another version of the scenario."""
     commit = commit_and_push()
     for run in runs:
         run()
-    assert follow_the_advice(commit) == steps
+    assert follow_the_advice(commit) == ["gate"]
 
 
 @pytest.mark.parametrize("objectives", [TWO_OBJECTIVES, "objectives: [{converge: one-leader, id: renamed, within: 2s}]"])

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
-import shlex
 from pathlib import Path
 
 import pytest
 from gate_repository import git
 from in_process_cli import command
 from life_model import FAST, LAX, MESH, POLICY, SLOW
-from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
+from real_repository import (
+    blocking_codes,
+    commit_and_push,
+    follow_advice,
+    gate_decision,
+    imported_run,
+    run_and_import,
+    start_repository,
+    write_scenarios,
+)
 
 SCENARIO_FILE = Path("chaos-scenarios.yaml")
 SPREAD = "    spread: 10s\n"
@@ -23,19 +31,6 @@ STRICTER_EDITS = {
 def replace_in_file(file, old, new):
     assert old in file.read_text()
     file.write_text(file.read_text().replace(old, new))
-
-
-def follow_advice(build):
-    """Run the first suggested command in a checkout of the build."""
-    line = next(line for item in gate_decision(build)["items"] for line in item["commands"])
-    git("checkout", "-q", "-f", "--detach", build)
-    for program, *words in map(shlex.split, line.split(" && ")):
-        if program == "git":
-            git(*words)
-        else:
-            out = f"results/advice-{len(list(Path('results').iterdir()))}"
-            assert command(*words, "--out", out).code == 0
-            command("history", "import", out)
 
 
 @pytest.mark.parametrize("stricter", STRICTER_EDITS)
@@ -52,7 +47,7 @@ def test_runs_from_before_main_became_stricter_are_not_counted(tmp_path, monkeyp
     assert gate_decision(build)["open"]
     monkeypatch.setenv("MESHKIT_CHAOS_HISTORY", str(tmp_path / "state" / "second"))
     command("history", "import", "results/0")
-    imported_run(commit=build)
+    run_and_import("run", "--build", build)
     assert blocking_codes(build) == {"a": "too-few-runs"}
     follow_advice(build)
     assert gate_decision(build)["open"]
@@ -107,7 +102,7 @@ def test_full_run_in_another_class_does_not_cover_a_weaker_run(tmp_path, monkeyp
     imported_run("--env", "big.yaml")
     git("restore", str(SCENARIO_FILE))
     imported_run()
-    assert blocking_codes() == {"a": "no-objective"}
+    assert blocking_codes() == {"a": "failed" if "within" in weaker[0] else "no-objective"}
 
 
 def test_inconclusive_result_is_also_checked_for_raised_limits(tmp_path, monkeypatch):
@@ -120,7 +115,7 @@ def test_inconclusive_result_is_also_checked_for_raised_limits(tmp_path, monkeyp
     replace_in_file(SCENARIO_FILE, "within: 2s", "within: 9s")
     assert command("run", "--out", "results/0", "--subject", "commit=HEAD", "--subject", "branch=main").code == 2
     command("history", "import", "results/0")
-    assert blocking_codes() == {"a": "no-objective"}
+    assert blocking_codes() == {"a": "failed"}
 
 
 def start_with_two_environments(tmp_path, monkeypatch, takes, more=""):
@@ -152,17 +147,6 @@ def test_a_run_in_the_environment_of_another_file_does_not_count(tmp_path, monke
     imported_run()
     imported_run("--file", "other.yaml", "--env", environment)
     assert blocking_codes() == {"a": "missing"}
-
-
-def test_the_advice_for_a_cluster_without_a_nightly_names_the_file(tmp_path, monkeypatch):
-    """The suggested nightly command includes ``--file``, although only the other cluster has ever run."""
-    start_repository(tmp_path, monkeypatch, 'nightly: {cron: "0 2 * * *", clusters: [eu, us]}\n')
-    SCENARIO_FILE.unlink()
-    write_scenarios("a", file="chaos/all.yaml")
-    commit_and_push()
-    imported_run("--file", "chaos/all.yaml", "--subject", "cluster=us", "--subject", "trigger=nightly")
-    (line,) = next(one["commands"] for one in gate_decision()["items"] if one["code"] == "nightly-missing")
-    assert ("--file chaos/all.yaml" in line, "cluster=eu" in line) == (True, True)
 
 
 @pytest.mark.parametrize("small", ["added by the build", "already on main", "with a renamed scenario file", "as large"])
@@ -223,7 +207,7 @@ def test_unlisted_branch_cannot_relax_a_backported_scenario(tmp_path, monkeypatc
     build = commit_and_push()
     imported_run(branch="release/1")
     imported_run("--file", "more.yaml", "--env", "slow.yaml", branch="release/1")
-    assert blocking_codes(build) == {"b": "no-objective"}
+    assert blocking_codes(build) == {"b": "failed"}
 
 
 @pytest.mark.parametrize("environment", ["of a pull request", "of a deleted branch", "renamed since", "of the other file"])

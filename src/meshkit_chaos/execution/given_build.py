@@ -89,7 +89,7 @@ def in_given_build(
     chosen = _choose_scenarios(git, policy, name_of(target.file), options)
     retest, out = plan_retest(git, chosen, given), choose_results_directory(options.out).absolute()
     history = target.history if ":" in target.history else str(Path(target.history).absolute())
-    labels = {"commit": git.build, "branch": git.source.branch} | options.subject
+    labels = {"commit": git.build, "branch": git.source.branch or "unmerged"} | options.subject
     logger.info(f"testing commit {git.build[:12]} with the scenarios {chosen[0].where}")
     with checked_out(git, retest, results=out) as root, tempfile.TemporaryDirectory(prefix="meshkit-chaos-") as built:
         if retest.environment:
@@ -132,9 +132,7 @@ def plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: str
     first = scenarios[0]
     files = {file: git.checkout.read(first.commit, file) or b""}
     wanted = given or first.environment
-    own = next((one.environment for one in git.scenarios_at(git.build) if one.environment), "")
-    is_renamed = not given and wanted not in git.list_files(git.build)
-    path = own if is_renamed and own else wanted
+    path = wanted if given or wanted in git.list_files(git.build) else _find_former_path(git, wanted)
     description = git.load_environment(git.build, path)
     if required := git.load_environment(first.commit, wanted):
         if description is None:
@@ -148,6 +146,13 @@ def plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: str
         files={name: data for name, data in files.items() if data != git.checkout.read(git.build, name)},
         description=description,
     )
+
+
+def _find_former_path(git: GitScenarios, path: str) -> str:
+    """Return the build's version of an environment file that has moved: its only one, or the only one with that name."""
+    own = {one.environment for one in git.scenarios_at(git.build) if one.environment}
+    found = own if len(own) == 1 else {one for one in own if Path(one).name == Path(path).name}
+    return found.pop() if len(found) == 1 else path
 
 
 def _merge_environment(

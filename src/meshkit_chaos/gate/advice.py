@@ -22,6 +22,7 @@ from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.gate.waivers import Waivers
 from meshkit_chaos.history.data_model import PastScenario, RunContext
 from meshkit_chaos.history.rerun_command_line import allowing_commands, format_run_command, subject_options
+from meshkit_chaos.history.timeline import commit_hash_of
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.slo import Duration
@@ -30,6 +31,7 @@ TIME_HEADROOM: Final = 1.25
 """A suggested override accepts this multiple of the longest time, because the next night may test the same system again."""
 _OVERRIDE_NIGHTS: Final = 7
 """The default lifetime of an override. A suggested number of failed runs allows for that many more nights."""
+_PLACEHOLDER: Final = "…"
 _FIX: Final = "fix it and test the new build"
 
 
@@ -41,7 +43,7 @@ def advise(
         return _with_commands(outcome.remedy, outcome.commands), outcome.commands
     runs = tuple(dict.fromkeys(_format_rerun(case, one) for one in outcome.reruns))
     if outcome.code in ("failed", "regression") and outcome.verdict == "fail" and runs:
-        return f"{_FIX}; or, because an override needs a complete result, first {_describe_reruns(case, outcome, runs)}", runs
+        return f"{_FIX}; or, to get the complete results that an override needs, {_describe_reruns(case, outcome, runs)}", runs
     overrides = tuple(_format_overrides(case, outcome, waivers, recent, file))
     accept = f"accept {'the failing nights' if outcome.failing_nights else 'the result'} with an override"
     accept += f", merge the override{f' into {file.branch}' if file.branch else ''}"
@@ -71,9 +73,9 @@ def _describe_reruns(case: Case, outcome: Outcome, commands: Sequence[str]) -> s
     if any(_is_running(_load_environment(case, one)) for one in outcome.reruns):
         return _with_commands(f"deploy this build to the running system; then {step}", commands)
     if not can_retest(sources):
-        where = f"in a checkout of commit {sources.subject.full_hash[:12]}, " if sources.subject.full_hash else ""
-        where += "with the binaries that you release in place, " if sources.subject.all_digests else ""
-        return _with_commands(where + step, commands)
+        where = f"in a checkout of commit {sources.subject.full_hash[:12]}" if sources.subject.full_hash else "for this build"
+        where += " with the binaries that you release" if sources.subject.all_digests else ""
+        return _with_commands(f"run it {where}, and import the results", commands)
     if sources.policy.environments.file and all(one.offset is None for one in outcome.reruns):
         most = max(one.runs for one in outcome.reruns)
         inputs = f"build={sources.subject.full_hash[:12]}" + (
@@ -107,7 +109,14 @@ def _is_running(environment: EnvironmentDescription | None) -> bool:
 def _choose_environment(case: Case, rerun: Rerun) -> str:
     """Return the suggested command's ``--env``, or "" for the environment that the scenario file names."""
     git, defined, template = case.sources.git, rerun.slot.defined, _find_template(case, rerun)
-    path = rerun.slot.place.path or ((template.context.redeployed or template.context).environment if template else "")
+    if not (path := rerun.slot.place.path) and template:
+        usual, then = template.context.redeployed or template.context, commit_hash_of(template)
+        was_named = git and any(
+            one.environment == usual.environment for one in git.scenarios_at(then) if one.file == usual.file
+        )
+        path = "" if was_named else _PLACEHOLDER if usual.names_running_environment else usual.environment
+    elif not path and (rerun.slot.place.cluster or (defined and defined.commit and not defined.environment)):
+        path = _PLACEHOLDER
     is_in_build = git is None or not git.build or path in git.list_files(git.build) or not git.was_ever_tracked(path)
     return path if is_in_build and not (defined and path == defined.environment) else ""
 
@@ -117,11 +126,13 @@ def _with_commands(step: str, commands: Sequence[str]) -> str:
 
 
 def _find_template(case: Case, rerun: Rerun) -> PastScenario | None:
-    """Return the result that shows how the scenario is usually run in a place: a nightly one, or else the newest."""
+    """Return the result that shows how the scenario, or else its file, is usually run in a place. A nightly one is best."""
+    place, file = rerun.slot.place, rerun.slot.defined.file if rerun.slot.defined else ""
     uncounted = {one.result.invocation for one in case.results if one.standing == "other-class"}
-    usable = [one for one in case.load_trail(rerun.slot.place) if one.invocation not in uncounted]
-    usable = [one for one in usable if in_required_class(case.requirement, one) and not one.context.is_experiment]
-    return next((one for one in usable if one.subject.get("trigger") == "nightly"), next(iter(usable), None))
+    trail = case.load_trail(place) or [one for one in case.load_trail(place, of_all=True) if one.context.file == file]
+    usable = (one for one in trail if one.invocation not in uncounted and in_required_class(case.requirement, one))
+    decided = [one for one in usable if one.verdict in ("pass", "fail") and not one.context.is_experiment]
+    return next((one for one in decided if one.subject.get("trigger") == "nightly"), next(iter(decided), None))
 
 
 def _format_rerun(case: Case, rerun: Rerun) -> str:
@@ -136,7 +147,7 @@ def _format_rerun(case: Case, rerun: Rerun) -> str:
     if can_retest(sources):
         extra += ["--build", labels.pop("commit"), "--policy-ref", str(sources.policy_ref)]
         extra += ["--deployed"] * _is_running(_load_environment(case, rerun))
-    branch = next(iter(subject.branches), "")
+    branch = next(iter(subject.branches), "unmerged" * sources.is_unmerged)  # without one, it counts as the default branch
     labels |= {key: value for key, value in (("branch", branch), ("cluster", slot.place.cluster)) if value}
     relative = context.seen_from(sources.directory)
     return format_run_command(
@@ -150,7 +161,10 @@ def _choose_options(case: Case, rerun: Rerun, template: PastScenario | None) -> 
     usual = (template.context.redeployed or template.context) if template else RunContext()
     is_nightly = template is not None and template.subject.get("trigger") == "nightly"
     context = RunContext(options=usual.options, directory="." if sources.directory else "")
-    context = context.with_variables(usual.variables if is_nightly else {})  # other variables were somebody's experiment
+    # Outside nightly runs, variables were somebody's experiment. Another build's values may name that build's image.
+    variables = usual.variables if is_nightly else {}
+    is_own = template is not None and sources.subject.tested_by(template)
+    context = context.with_variables(variables if is_own else dict.fromkeys(variables, _PLACEHOLDER))
     context = context.with_file(defined.file) if defined else context
     path = _choose_environment(case, rerun)
     context = context.with_environment(path) if path else context.without_environment()

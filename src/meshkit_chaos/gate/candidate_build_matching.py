@@ -72,6 +72,10 @@ class Subject(Struct, frozen=True, kw_only=True):
         by_tag = label in self.movable and result.at >= self.committed - CLOCK_TOLERANCE.ns
         if self.given_commit and label:
             return self.is_commit(label) or by_tag
+        return self.has_binaries_of(result)
+
+    def has_binaries_of(self, result: PastScenario) -> bool:
+        """Return whether any run of a result deployed only this build's digests, or all of them."""
         deployed = (run.binaries for run in result.runs if run.binaries and self.all_digests)
         return any(not self.other_programs(one) or set(self.all_digests) <= set(one.values()) for one in deployed)
 

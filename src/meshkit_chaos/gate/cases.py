@@ -15,6 +15,7 @@ from meshkit_chaos.gate.sources import Sources, newest_first
 from meshkit_chaos.gate.uncleared_misses import with_repeated_windows
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import restrict_to_cluster
+from meshkit_chaos.input_files import SCENARIOS
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 
 _TRAIL_LENGTH: Final = 20
@@ -70,9 +71,9 @@ class Case:
         """Return the results that can open the gate in one slot."""
         return [one for one in self.own if slot.contains(one)]
 
-    def load_trail(self, place: Place, *, before: int | None = None) -> list[PastScenario]:
-        """Load the newest results of any build in a place."""
-        query = ResultQuery(scenarios=self.ids, before=before, newest=_TRAIL_LENGTH)
+    def load_trail(self, place: Place, *, before: int | None = None, of_all: bool = False) -> list[PastScenario]:
+        """Load the newest results of any build in a place: this scenario's, or the last one of every scenario."""
+        query = ResultQuery(newest=1) if of_all else ResultQuery(scenarios=self.ids, before=before, newest=_TRAIL_LENGTH)
         found = newest_first(self.sources.load(restrict_to_cluster(place.cluster, query) if place.cluster else query))
         defined = next(iter(self.classifier.variants), None)
         return [one for one in found if place.contains(self.sources.place_of(one, defined))]
@@ -126,7 +127,7 @@ def _gather_case(
     ids, subject = sources.ids_of(scenario), sources.subject
     candidates = with_repeated_windows([one for one in sources.candidates if one.scenario in ids])
     own = [one for one in candidates if subject.tested_by(one)]
-    in_git = sources.required.variants(scenario)
+    in_git = sorted(sources.required.variants(scenario), key=lambda one: (one.file.count("/"), one.file != SCENARIOS))
     classifier = Classifier(sources, requirement, scenario, in_git or _find_recorded_definition(sources, scenario, own))
     found = {(one.invocation, one.scenario): classifier.classify(one) for one in candidates}
     failures = [one for one in failures if one.scenario in ids]

@@ -93,7 +93,8 @@ class Classifier:
         # Digests that the user gave identify the binaries, and so does a system that reports its commit.
         reported = {digest for run in stored.runs for digest in run.binaries.values()}
         is_identified = bool(subject.all_digests) and not subject.are_digests_inferred
-        unconfirmed = "" if is_identified or (reported and all(map(subject.is_commit, reported))) else context.unconfirmed
+        is_identified = is_identified or bool(reported and all(map(subject.is_commit, reported)))
+        unconfirmed = context.unconfirmed if stored.runs and not is_identified else ""
         mismatch = describe_mismatch(context.edited_files, context.checkout, unconfirmed, outdated=context.outdated)
         if mismatch and subject.given_commit:
             return _with(found, "unproven", f"it ran with {mismatch.cause}", mismatch.hint)
@@ -104,7 +105,7 @@ class Classifier:
         place, has_list = self.sources.place_of(failure), failure.context.system
         is_comparable = any(one.context.system and self.sources.place_of(one) == place for one in own if has_list)
         is_same = any(compare_builds(failure, one) != "different" for one in own)
-        if not is_same and (is_comparable or not self._has_same_files(failure)):
+        if not is_same and (is_comparable or not self._has_same_content(failure)):
             return None
         found = self.hold_to_requirement(failure)
         if not found.is_failure or self.is_no_longer_required(found):
@@ -131,8 +132,8 @@ class Classifier:
         eased = tuple(one.sentence for one in relaxations)
         if lacking := [name for name in self.requirement.objectives if stored.runs and name not in stored.objectives]:
             why = f"it has no objective {format_list(lacking)} that counts towards its verdict"
-        elif eased and defined:
-            why = f"it ran, but the scenario is less strict than {defined.where}: {'; '.join(eased)}"
+        elif eased:
+            why = f"it ran, but the scenario is less strict than {defined.where if defined else 'required'}: {'; '.join(eased)}"
         standing: Standing = "weaker" if why else "counts"
         return Classified(result=result, standing=standing, place=place, defined=defined, why=why, eased=eased)
 
@@ -185,7 +186,8 @@ class Classifier:
 
     def _explain_other_class(self, result: PastScenario, defined: DefinedScenario | None, place: Place) -> str:
         git, requirement = self.sources.git, self.requirement
-        if is_simulated_result(result):
+        beside = (one for one in self.sources.candidates if one.invocation == result.invocation and not result.runs)
+        if any(map(is_simulated_result, (result, *beside))):
             named = git and defined and git.load_environment(defined.commit, defined.environment)
             is_listed = any(one.path == place.path for one in self.sources.required.places)
             if not requirement.simulated or (named and not is_virtual(named) and not is_listed):
@@ -206,24 +208,24 @@ class Classifier:
         hint = options and f"if those are tools, or binaries that you release too, check the gate again with {options}"
         return f"it deployed other binaries as {format_list(others)}" if others else "it recorded no binaries", hint
 
-    def _has_same_files(self, failure: PastScenario) -> bool:
-        """Return whether git shows that only documentation, the policy and the overrides differ from a failure's commit."""
+    def _has_same_content(self, failure: PastScenario) -> bool:
+        """Compare without lists: by digests or else in git, where only documentation, policy and overrides may differ."""
+        if self.sources.subject.all_digests:
+            return self.sources.subject.has_binaries_of(failure)
         checkout, build, context = self.sources.checkout, self.sources.subject.full_hash, failure.context
         if not (checkout and build and checkout.resolve(context.tree, "tree")) or context.edited_files or context.checkout:
-            return False
-        if self.sources.subject.all_digests:  # binaries from outside git may differ
             return False
         changed = git_output(checkout.root, "diff", "--name-only", "--no-renames", "-z", context.tree, build).split("\0")
         return all(path.endswith((*DOCUMENTATION, POLICY, OVERRIDES)) for path in changed if path)
 
     def _compare(self, result: PastScenario, defined: DefinedScenario | None) -> tuple[Relaxation, ...]:
         """Return the ways in which a result's test was less strict than a definition."""
-        if defined is None or not result.runs:
-            return ()
-        record = self.sources.records.recorded(result.invocation)
+        record = self.sources.records.recorded(result.invocation) if result.runs else None
         if record is None or result.scenario not in record.scenarios:
-            is_trusted = bool(self.sources.policy_ref)
-            return (Relaxation(sentence="its record cannot be read; pass the location with --artifacts"),) * is_trusted
+            is_needed = bool(self.sources.policy_ref and result.runs)
+            return (Relaxation(sentence="its record cannot be read; pass the location with --artifacts"),) * is_needed
+        if defined is None:
+            return ()
         ran, used = record.scenarios[result.scenario], record.environments.get(result.scenario)
         required = self._scenario_in(defined, used)
         found = list(find_relaxations(required, structs.replace(ran, repeats=required.repeats)))  # runs are counted later

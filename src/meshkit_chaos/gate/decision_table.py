@@ -64,6 +64,7 @@ def _check_failures(case: Case, waivers: Waivers, lacking: Sequence[Outcome]) ->
         return None
     first = blocking[0]
     why = f"{first.why}: " if first.why and first.standing != "weaker" else ""
+    why = f"under the id {first.result.scenario}, {why}" if first.result.scenario != case.scenario else why
     sentence = prefix_with_cluster(
         first.result, why + _describe_failure(first.result, waivers.unaccepted(first.result, "fail"))
     )
@@ -90,7 +91,7 @@ def _check_slot(case: Case, slot: Slot, waivers: Waivers, *, may_be_stale: bool)
     if not own:
         found: Outcome | None = _explain_missing(case, slot)
     else:
-        found = _check_misses(case, slot, waivers) or _check_newest(own[0], waivers)
+        found = _check_clock(case, own[0]) or _check_misses(case, slot, waivers) or _check_newest(own[0], waivers)
         found = found or _check_age_and_count(case, slot, waivers, needed, may_be_stale=may_be_stale)
     if found is None:
         return None
@@ -110,6 +111,20 @@ def _explain_missing(case: Case, slot: Slot) -> Outcome:
     labels = ", ".join(f"{key}={value}" for key, value in last.subject.items()) or "another build"
     return Outcome(
         code="other-subject", rule=3, sentence=f"the newest result is for {labels}, from {format_utc_minute(last.at)}"
+    )
+
+
+def _check_clock(case: Case, newest: Classified) -> Outcome | None:
+    """A result from the future would stay the newest one, however often the scenario runs."""
+    if (result := newest.result).at <= case.sources.now + CLOCK_TOLERANCE.ns:
+        return None
+    return Outcome(
+        code="stale",
+        rule=3,
+        sentence=f"its result is dated {format_utc_minute(result.at)}, which is in the future",
+        about=newest,
+        remedy="correct the clock here or on the machine that ran it; then run it again, and invalidate this result",
+        commands=tuple(f"meshkit-chaos history invalidate {run.run} --reason 'the clock was ahead'" for run in result.runs),
     )
 
 
@@ -175,15 +190,6 @@ def _explain_verdict(run: PastRun, name: str) -> str:
 def _check_age_and_count(case: Case, slot: Slot, waivers: Waivers, needed: int, *, may_be_stale: bool) -> Outcome | None:
     own, now, limit = case.within(slot), case.sources.now, case.requirement.fresh
     newest = own[0].result
-    if newest.at > now + CLOCK_TOLERANCE.ns:  # it would stay the newest result, however often the scenario runs
-        return Outcome(
-            code="stale",
-            rule=3,
-            sentence=f"its result is dated {format_utc_minute(newest.at)}, which is in the future",
-            about=own[0],
-            remedy="correct the clock here or on the machine that ran it; then run it again, and invalidate this result",
-            commands=tuple(f"meshkit-chaos history invalidate {run.run} --reason 'the clock was ahead'" for run in newest.runs),
-        )
     fresh = [one.result for one in own if not may_be_stale or now - one.result.at <= limit.ns]
     if not fresh:
         sentence = f"it passed {Duration((now - newest.at) // 10**9 * 10**9)} ago; at most {limit} is allowed"

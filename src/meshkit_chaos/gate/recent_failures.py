@@ -78,6 +78,7 @@ class RecentFailures:
             return None
         last, limit = self.failures[0].result, self._case.requirement.failures
         build = f" in commit {commit_hash_of(last)[:12]}" if commit_hash_of(last) else ""
+        build += f" in {cluster}" if (cluster := self.failures[0].place.cluster) else ""
         sentence = (
             f"it passed, but it failed on {format_count(self._nights, 'night')} since {format_utc_minute(self._since)}, most "
             f"recently at {format_utc_minute(last.at)}{build}"
@@ -174,7 +175,7 @@ class RecentFailures:
         offsets = set()
         for found, run in _newest_runs_first(results):
             late = list(filter(_is_late, run.objectives))
-            if not all(is_accepted(one, self._waivers.limits) for one in late):
+            if (run.verdict == "fail" and not late) or not all(is_accepted(one, self._waivers.limits) for one in late):
                 break
             is_good = run.verdict == "pass" or bool(late)
             if is_good and found.standing == "counts" and found.result.counts and injection_window(run) >= max(window, 1):
