@@ -38,6 +38,10 @@ def reading(path: str) -> dict[str, str]:
     return mesh(more=f'env: {{SETTINGS: "${{environment.dir}}{path}"}}')
 
 
+def declaring(keys: str) -> dict[str, str]:
+    return {"chaos/chaos-project.yaml": f"version: 1\n{keys}"}
+
+
 def compare_last_commit(*, code: int) -> Any:
     assert run(["compare", "HEAD~1", "HEAD", *FILE, "--for", "0s", "--allow-commands"]) == code
     return json.loads(Path("chaos-compare/compare.json").read_text())
@@ -52,29 +56,17 @@ def untrack_chaos_directory(project: MadeUpRepository) -> None:
 @pytest.mark.parametrize(
     ("before", "change", "named"),
     [
-        (mesh(app="path: ../app/server.py"), {RULES: BROKEN}, RULES),
-        (mesh(more="env: {RUN: 'cd ${environment.dir}; cd ../app'}"), {RULES: BROKEN}, RULES),
-        (mesh(more="env: {RUN: 'cd ${environment.dir}; sh go.sh'}") | {"chaos/go.sh": "cd ../app"}, {RULES: BROKEN}, RULES),
-        (reading(""), {"lib/a.py": "1"}, "lib/a.py"),
+        (declaring("inputs: [../conf]"), {"conf/a": "1"}, "conf/a"),
+        (declaring("inputs: [../conf]"), {"conf/a": "1", RULES: BROKEN}, "conf/a are"),
+        (reading("/../app"), {RULES: BROKEN}, RULES),
         (reading("/${member.name}.ini"), {"chaos/node-1.ini": "1"}, "node-1.ini"),
         (reading("/../conf"), {"conf/a": "1", RULES: BROKEN}, "conf/a are"),
-        (reading("/a.conf") | {"chaos/a.conf": "include ../b.conf"}, {"b.conf": "1"}, "b.conf"),
-        ({RULES: "from shared import RECOVERS"}, {"src/shared/__init__.py": BROKEN}, "shared"),
-        ({RULES: "open('CHECKOUT/data/a')"}, {"data/a": "1"}, "data/a"),
-        (reading("/../generated/a.conf") | {".gitignore": "generated/"}, {"a.in": "1"}, "a.in"),
         (
             mesh(app="path: ../out, build: [cp, -r, ../app, ../out]", more='env: {LIB: "${environment.dir}/../out"}')
             | {".gitignore": "out/"},
             {RULES: BROKEN},
             RULES,
         ),
-        (mesh(app="path: out, build: [sh, a.sh]") | {"chaos/a.sh": "cp -r 'CHECKOUT/app' out"}, {RULES: BROKEN}, RULES),
-        ({"a": ""}, {"requirements/base.txt": "raft==2"}, "base.txt"),
-        ({"a": ""}, {"pyproject.toml": "[project]\ndependencies = ['raft==2']"}, "pyproject.toml"),
-        ({RULES: "Path(__file__).parents[1] / 'conf'"}, {"conf/a": "1"}, "conf/a"),
-        ({RULES: "join(here, '..', 'a.ini')"}, {"a.ini": "1"}, "a.ini"),
-        (reading("/../conf/a.ini") | {"conf/a.ini": ""}, {"conf/conf.d/b.ini": "1"}, "b.ini"),
-        (mesh(app="path: out, build: [sh, -c, 'mkdir out; echo $PWD/../app > out/server.py']"), {RULES: BROKEN}, RULES),
         (
             mesh(
                 app="path: ../../out, build: [cp, -r, ../app, ../../out]",
@@ -84,9 +76,6 @@ def untrack_chaos_directory(project: MadeUpRepository) -> None:
             {RULES: BROKEN},
             RULES,
         ),
-        ({"a": ""}, {"setup.py": "setup(install_requires=['raft==2'])"}, "setup.py"),
-        (mesh(app="path: out, build: [cp, -r, ../app, out]"), {"requirements.txt": "raft==2"}, "requirements.txt"),
-        ({RULES: "from app.more import RECOVERS"}, {"app/more.py": BROKEN}, "app/more.py"),
         ({"a": ""}, mesh(more="env: {FAST: '1'}"), "starts the members"),
         (mesh(more="  tool: {path: ../version.h, native: any}"), {"version.h": "1"}, "the binary tool"),
     ],
@@ -95,32 +84,26 @@ def test_change_outside_the_build_gets_no_all_clear(
     project: MadeUpRepository, before: dict[str, str], change: dict[str, str], named: str
 ) -> None:
     """The result names the change that the runs would not test."""
-    project.commit("Set up", {name: text.replace("CHECKOUT", str(project.folder)) for name, text in before.items()})
+    project.commit("Set up", before)
     project.commit("Change", change)
     assert any(named in note and "not compared" in note for note in compare_last_commit(code=2)["notes"])
 
 
-@pytest.mark.parametrize(
-    ("name", "text", "reaches"),
-    [
-        ("run.sh", 'cd "$(dirname "$0")/../app"; exec python3 server.py', True),
-        ("run.sh", 'cd "${0%/*}/.." && exec python3 -m app.server', True),
-        ("run.sh", 'cd "$(dirname "$0")"; cd "$(git rev-parse --show-toplevel)/app"', True),
-        ("run.sh", 'here=$(dirname "$0"); PYTHONPATH=$(dirname "$here")/app', True),
-        ("../run.sh", 'cd "$(dirname "$0")/app"', True),
-        ("run.py", "sys.path.insert(0, str(Path(__file__).resolve().parents[1] / 'app'))", True),
-        ("run.py", "here = Path(__file__).parent; os.chdir(here.parent / 'app')", True),
-        ("run.js", "process.chdir(path.join(__dirname, '..', 'app'))", True),
-        ("uwsgi.ini", "chdir = %d/../app", True),
-        ("run.sh", 'exec "$(dirname "$0")/../.venv/bin/python" -m app', False),
-        ("run.sh", '# starts ../app\ncd "$1"; exec python3 -m app', False),
-    ],
-)
-def test_launcher_that_finds_the_source_in_the_checkout_gets_no_all_clear(project, name, text, reaches):
-    """The builds differ, but both runs would use the same code."""
-    project.commit("Set up", reading(f"/{name}") | {f"chaos/{name}": text})
+@pytest.mark.parametrize("command", [("compare", "HEAD~1", "HEAD"), ("bisect", "--good=HEAD~1")])
+def test_all_clear_names_the_files_that_were_not_varied(project: MadeUpRepository, command: tuple[str, ...]) -> None:
+    """Nothing declares that the members read them. Documentation and the test's own files are not named."""
+    project.commit("Set up", declaring("test_inputs: [../tests]"))
+    project.commit("Change", {"requirements.txt": "raft==2", "README.md": "1", "tests/test_server.py": "1"})
+    (note,) = project.result(*command, *FILE)["notes"]
+    assert ("to requirements.txt were not varied" in note, "`inputs`" in note) == (True, True)
+
+
+def test_inputs_may_go_into_a_build(project: MadeUpRepository) -> None:
+    """If the output of a build command differs, a declared input does not rule out a result."""
+    project.commit("Set up", mesh(app="path: out, build: [cp, -r, ../app, out]") | declaring("inputs: [../app]"))
     project.commit("Change", {RULES: BROKEN})
-    assert any(RULES in note and "not compared" in note for note in compare_last_commit(code=2)["notes"]) == reaches
+    notes = str(compare_last_commit(code=2)["notes"])
+    assert (f"{RULES} were varied only as far as" in notes, "not compared" in notes) == (True, False)
 
 
 def test_bisect_does_not_clear_commits_that_it_cannot_test(project: MadeUpRepository) -> None:
@@ -149,7 +132,7 @@ def test_commit_older_than_its_build_script_is_built(project: MadeUpRepository, 
     """The old commit gets the newer scripts, but none of the newer source files."""
     untrack_chaos_directory(project)
     project.commit("Add a module", {"app/new.py": "", "tools/copy.sh": 'cp -r "$@"'})
-    files = mesh(app="path: out, build: [sh, pack.sh]") | {"chaos/pack.sh": "sh ../tools/copy.sh ../app out"}
+    files = mesh(app="path: out, build: [sh, ../tools/copy.sh, ../app, out]")
     if place == "beside":
         files = mesh(app="path: ../a project/out, folder: ../a project, build: [sh, ../chaos/pack.sh]")
         files["chaos/pack.sh"] = "cp -r app out"
@@ -223,66 +206,6 @@ def test_bisect_stops_at_a_build_that_never_starts(project: MadeUpRepository) ->
     assert run(["recover", "chaos-bisect"]) == 0
 
 
-@pytest.mark.parametrize(("search_path", "is_compared"), [("${binary.app}", False), ("${binary.app}/app", True)])
-def test_editable_install_must_not_replace_the_build(project: MadeUpRepository, search_path: str, is_compared: bool) -> None:
-    """A test program beside the environment file may import the build, if PYTHONPATH takes precedence over the checkout."""
-    venv.create(prefix := project.folder.parent / "venv", symlinks=True)
-    (next(prefix.glob("lib/*/site-packages")) / "app.pth").write_text(f"{project.folder}/app\n")
-    project.commit(
-        "Set up",
-        mesh(app="path: ..", more=f'env: {{PYTHONPATH: "{search_path}"}}') | {"chaos/server.py": "import restart_rules"},
-    )
-    project.edit("Use it", "chaos/mesh.yaml", 'python3, "${binary.app}', f'{prefix}/bin/python, "${{environment.dir}}')
-    project.commit("Change", {RULES: BROKEN})
-    assert ("not compared" not in str(compare_last_commit(code=2)["notes"])) is is_compared
-
-
-@pytest.mark.parametrize("editable", [True, pytest.param(False, marks=pytest.mark.nightly)])
-@pytest.mark.parametrize(
-    ("old", "command", "search_path", "is_compared"),
-    [
-        ("src/kv", "python3, -m, kv", "${binary.app}/src", True),
-        ("kv", "python3, -m, kv", "${binary.app}/src", False),
-        ("kv", "python3, -m, kv", "${binary.app}/src:${binary.app}", True),
-        ("src/store", "python3, -m, kv", "${binary.app}/src", False),
-        ("src/kv", "kv-server", "${binary.app}/src", True),
-        ("src/kv", "kv-server", "${binary.app}", False),
-        ("src/kv", "python3, -I, -m, kv", "${binary.app}/src", False),
-        ("src/kv", "sh, '${binary.app}/start.sh'", "", False),
-        ("src/kv", "python3, '${binary.app}/load.py'", "", False),
-    ],
-)
-def test_each_build_must_supply_an_installed_package(project, monkeypatch, editable, old, command, search_path, is_compared):
-    """If the package was moved or renamed, or is not on the search path, Python silently imports the installed one."""
-    environment = mesh(app="path: ..", more=f'env: {{PYTHONPATH: "{search_path}"}}')
-    project.commit("Set up", environment | {f"{old}/__init__.py": "1", "load.py": "load('kv:main')"})
-    project.commit("Add a script", {"start.sh": "exec python3 -m kv" if "start.sh" in command else ""})
-    project.edit("Use it", "chaos/mesh.yaml", 'python3, "${binary.app}/server.py"', command)
-    project.git("rm", "-r", old)
-    project.commit("Change", {"src/kv/__init__.py": "import added", "src/added.py": "", "tests/test_kv.py": "import tests"})
-    venv.create(prefix := project.folder.parent / "venv", symlinks=True)
-    packages = next(prefix.glob("lib/*/site-packages"))
-    if editable:
-        (packages / "kv.pth").write_text(f"{project.folder}/src\n")
-    else:
-        shutil.copytree("src", packages, dirs_exist_ok=True)
-    (prefix / "bin/kv-server").write_text(f"#!{prefix}/bin/python\nfrom kv import main")
-    (prefix / "bin/kv-server").chmod(0o755)
-    monkeypatch.setenv("PATH", str(prefix / "bin"), prepend=":")
-    notes = str(compare_last_commit(code=2)["notes"])
-    assert "not compared" not in notes if is_compared else "kv are not compared, because Python imports" in notes
-
-
-@pytest.mark.parametrize("absolute", [True, False])
-def test_link_into_the_checkout_gets_no_all_clear(project: MadeUpRepository, absolute: bool) -> None:
-    """Both builds have the same link, but not its target."""
-    Path("app/tuning.ini").symlink_to(project.folder / "tuning.ini" if absolute else "../../a project/tuning.ini")
-    project.git("add", "app")
-    project.commit("Link", {"tuning.ini": "1"})
-    project.commit("Change", {"tuning.ini": "2"})
-    assert "tuning.ini are not compared" in str(compare_last_commit(code=2)["notes"])
-
-
 def test_optional_script_and_passed_variable_change_the_build(
     project: MadeUpRepository, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -295,7 +218,7 @@ def test_optional_script_and_passed_variable_change_the_build(
     compare_last_commit(code=2)
 
 
-def test_script_that_was_edited_and_then_moved_gets_no_all_clear(project: MadeUpRepository) -> None:
+def test_script_that_was_edited_and_then_moved_is_named(project: MadeUpRepository) -> None:
     """The old commit can only be built with the edited script."""
     untrack_chaos_directory(project)
     old = project.commit("Add a script", {"pack.sh": "cp -r app out\n"})
@@ -303,26 +226,9 @@ def test_script_that_was_edited_and_then_moved_gets_no_all_clear(project: MadeUp
     project.git("mv", "pack.sh", "build.sh")
     project.git("add", "chaos")
     project.commit("Move it", mesh(app="path: ../out, folder: .., build: [sh, build.sh]"))
-    assert run(["compare", old, "HEAD", *FILE, "--allow-commands"]) == 2
-    assert "build.sh, pack.sh are not compared" in Path("chaos-compare/compare.json").read_text()
-
-
-@pytest.mark.parametrize("replaced", ["Makefile", "tools/build.sh", "docker-compose.yml", "conf/limits.json"])
-def test_file_that_newer_files_replace_gets_no_all_clear(project: MadeUpRepository, replaced: str) -> None:
-    """The old commit is built and started with the newer files, so the replacement itself is not tested."""
-    untrack_chaos_directory(project)
-    project.commit("Set up", {replaced: "1"})
-    project.git("rm", replaced)
-    project.git("add", "chaos")
-    project.commit("Replace it", {"chaos/limits.json": "2"})
-    assert f"{replaced} are not compared" in str(compare_last_commit(code=2)["notes"])
-
-
-def test_program_on_the_path_gets_no_all_clear(project: MadeUpRepository, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Members and builds inherit PATH, which may lead into the checkout."""
-    monkeypatch.setenv("PATH", str(project.folder / "bin"), prepend=":")
-    project.commit("Change a wrapper", {"bin/wrapper": "1"})
-    assert "bin/wrapper are not compared" in str(compare_last_commit(code=2)["notes"])
+    assert run(["compare", old, "HEAD", *FILE, "--allow-commands"]) == 0
+    notes = Path("chaos-compare/compare.json").read_text()
+    assert ("lacks build.sh" in notes, "pack.sh were not varied" in notes) == (True, True)
 
 
 def test_file_that_was_added_before_the_environment_file_is_a_change(project: MadeUpRepository) -> None:
@@ -346,16 +252,6 @@ def test_virtual_environment_with_an_editable_install_is_no_build(project: MadeU
     """Its digest would stay the same when the code changes."""
     project.commit("Install", {"app/lib/site-packages/app.pth": f"{project.folder}/src\n"})
     assert "editable install" in str(compare_last_commit(code=2)["notes"])
-
-
-def test_start_script_that_the_old_build_borrows_gets_no_all_clear(project: MadeUpRepository) -> None:
-    """The build only copies the script, so the old commit would run newer code."""
-    untrack_chaos_directory(project)
-    project.git("add", "chaos")
-    project.commit(
-        "Add a launcher", mesh(app="path: out, build: [sh, -c, 'cp -r ../app out; cp ../start.sh out']") | {"start.sh": "1"}
-    )
-    assert "start.sh are not compared" in str(compare_last_commit(code=2)["notes"])
 
 
 def test_invalid_scenario_file_of_an_older_commit_is_ignored(project: MadeUpRepository) -> None:
@@ -421,7 +317,7 @@ def test_switch_to_another_existing_directory_gets_no_all_clear(project: MadeUpR
 
 
 @pytest.mark.parametrize("how", ["moved", "moved twice", "rewritten", "copied"])
-def test_settings_that_have_a_new_place_get_no_all_clear(project: MadeUpRepository, how: str) -> None:
+def test_settings_that_have_a_new_place_are_followed_or_named(project: MadeUpRepository, how: str) -> None:
     """Both commits are older than that place. A move is followed despite later edits, and anything else is reported."""
     untrack_chaos_directory(project)
     old = project.commit("Configure", {"conf/a.ini": "lease = 1"})
@@ -438,7 +334,7 @@ def test_settings_that_have_a_new_place_get_no_all_clear(project: MadeUpReposito
     project.commit("Extend", {f"config/{name}": "other = 1\n" * 30, "chaos/mesh.yaml": json.dumps(environment)})
     result = project.result("compare", old, new, *FILE, "--for=0s", code=2)
     assert "identical" not in str(result)
-    assert ("conf/a.ini are not compared" in str(result["notes"])) is ("moved" not in how)
+    assert ("conf/a.ini were not varied" in str(result["notes"])) is ("moved" not in how)
 
 
 @pytest.mark.parametrize("directory", ["chaos/app", "chaos/system/code"])

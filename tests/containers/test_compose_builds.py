@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
 from lab_runs import Sandbox
 from made_up_repository import MadeUpRepository
+from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_other_checkout, has_uncommitted_sources
 from private_docker_engine import run_checked
 from small_compose_project import TWO_MEMBER_MESH, write_project
 
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_other_checkout, has_uncommitted_sources
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.input_files import load_environment_if_valid
@@ -56,15 +54,15 @@ def test_compare_runs_the_image_of_each_commit(tmp_path: Path) -> None:
 
 @pytest.mark.nightly
 @pytest.mark.parametrize("service", ["", "base: {build: lib, image: team-base, scale: 0}"])
-def test_a_changed_base_image_gets_no_all_clear_and_keeps_its_tag(tmp_path: Path, service: str) -> None:
+def test_a_changed_base_image_is_named_and_keeps_its_tag(tmp_path: Path, service: str) -> None:
     """The base is built by hand, or by another service."""
     write_project(tmp_path / "files", TWO_MEMBER_MESH, f"services: {{node: {{build: app}}, {service}}}")
     files = {"lib/Dockerfile": "FROM local/busybox\nCOPY tuning /", "lib/tuning": "1", "app/Dockerfile": "FROM team-base"}
     project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files)
     project.commit("Tune", {"lib/tuning": "2"})
     own = run_checked("docker", "build", "--quiet", "--tag=team-base", project.folder / "lib")
-    notes = project.result("compare", "good", "HEAD", "crash", "--for=0s", code=2)["notes"]
-    assert ("lib/tuning are not compared" in str(notes)) == (not service), notes
+    notes = project.result("compare", "good", "HEAD", "crash", "--for=0s", code=2 if service else 0)["notes"]
+    assert ("lib/tuning were not varied" in str(notes)) == (not service), notes
     assert run_checked("docker", "inspect", "--format={{.Id}}", "team-base") == own
 
 
@@ -86,9 +84,8 @@ def test_a_run_with_another_commits_context_or_mount_is_marked(tmp_path, monkeyp
 
 @pytest.mark.nightly
 @pytest.mark.parametrize(("old", "new"), [("old.dockerfile", "Dockerfile"), ("docker-compose.yml", "compose.yaml")])
-@pytest.mark.parametrize("is_edited", [True, False])
-def test_a_release_is_not_built_with_a_renamed_and_edited_file(tmp_path, monkeypatch, old, new, is_edited):
-    """Both versions would get the edit. A mere rename is harmless."""
+def test_a_release_that_gets_a_newer_image_recipe_has_a_warning(tmp_path, monkeypatch, old, new):
+    """The file was renamed and edited, so both versions get the edit."""
     compose = "services: {node: {build: {context: ., args: {A: '1'}}}}"
     write_project(tmp_path / "files", TWO_MEMBER_MESH + "upgrade: {from: last-release}", compose)
     (tmp_path / "files/Dockerfile").write_text("FROM local/busybox\nARG A\nENV B=1\nCOPY serve.sh /")
@@ -96,12 +93,10 @@ def test_a_release_is_not_built_with_a_renamed_and_edited_file(tmp_path, monkeyp
     project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files={"serve.sh": ""})
     project.git("tag", "v1.0")
     project.git("mv", old, new)
-    project.commit(
-        "Change", {"serve.sh": SERVE, new: (project.folder / new).read_text().replace("1", "2" if is_edited else "1")}
-    )
+    project.commit("Change", {"serve.sh": SERVE, new: (project.folder / new).read_text().replace("1", "2")})
     monkeypatch.setenv("XDG_CACHE_HOME", str(project.home))
-    with pytest.raises(CannotRun, match=old) if is_edited else nullcontext():
-        assert with_last_release(load_environment_if_valid(project.folder / "mesh.yaml")).upgrade.old.release == "v1.0"
+    chosen = with_last_release(load_environment_if_valid(project.folder / "mesh.yaml")).upgrade.old
+    assert (chosen.release, f"runs with the current {new!r}" in str(chosen.warnings)) == ("v1.0", True)
 
 
 @pytest.mark.nightly

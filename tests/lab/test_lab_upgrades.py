@@ -19,6 +19,7 @@ from pathlib import Path
 import pytest
 import yaml
 from lab_runs import Sandbox, assert_passed, wait_for
+from meshkit_chaos.execution.outdated_deployment import find_outdated_binaries
 from versioned_servers import ALL, BACK, ONE, URL, add_set_workload, starts, write_project, write_server
 
 from meshkit_chaos.clock import SystemClock
@@ -26,7 +27,6 @@ from meshkit_chaos.environments.environment_from_saved_state import open_environ
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.deployment_origin import DeploymentOrigin
 from meshkit_chaos.execution.last_release import with_last_release
-from meshkit_chaos.execution.outdated_deployment import find_outdated_binaries
 from meshkit_chaos.history.result_to_stored_values import deployed_executables, past_objectives
 from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases
@@ -296,24 +296,19 @@ def test_the_last_release_is_the_newest_one_with_another_digest(place, tmp_path,
 
 
 @pytest.mark.parametrize(
-    ("edit", "release"),
+    ("edit", "release", "named"),
     [
-        ("true", "v1.0"),
-        ("echo more >> README.md", "v1.0"),
-        ("echo '__version__ = \"2.0\"' >> server.py", "v1.0"),
-        ("echo COMMIT = $(git rev-parse HEAD) >> server.py; chmod +x server.py", "v1.0"),
-        ("echo more >> README.md; git -c user.name=t -c user.email=t@example.com commit -qam Document", "v1.0"),
-        *((f"mkdir docs; echo 1 > docs/{name}; git add docs", "v2.0") for name in ("schema.json", "api.yaml", "tables.sql")),
-        ("mkdir docs; echo 1 > docs/index.html; git add docs", "v1.0"),
-        ("echo '__version__ = \"2.0.417\"' > version.py; git add version.py", "v1.0"),
-        ("echo 'ETCD_VERSION = \"3.5\"' >> server.py", "v2.0"),
-        ("echo TIMEOUT = 2.0 >> server.py", "v2.0"),
-        ("echo WIRE_VERSION = 2 >> about.py", "v2.0"),
-        ("sed -i '$d' server.py", "v2.0"),
+        ("true", "v1.0", ""),
+        ("echo more >> README.md; chmod +x server.py", "v1.0", ""),
+        ("echo more >> README.md; git -c user.name=t -c user.email=t@example.com commit -qm Document README.md", "v1.0", ""),
+        ("echo 2.0.417 > version.py; git add version.py", "v1.0", ""),
+        ("echo '__version__ = \"2.0\"' >> server.py", "v2.0", "server.py"),
+        ("echo 1 > schema.json; git add schema.json", "v2.0", "schema.json"),
     ],
 )
-def test_a_stamped_checkout_of_a_release_does_not_upgrade_from_itself(tmp_path, monkeypatch, edit, release):
-    """The build rewrites a tracked file and is not reproducible. Only a real edit makes the checkout a new version."""
+def test_a_stamped_checkout_of_a_release_does_not_upgrade_from_itself(tmp_path, monkeypatch, edit, release, named):
+    """The build is not reproducible. An edit that `stamps` does not list makes a new version, and a warning names it."""
+    (tmp_path / "chaos-project.yaml").write_text("{version: 1, stamps: [about.py, version.py]}")
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
     script = "sed -i 1s/0/$$/ about.py; cat about.py server.py > built"
     binaries = {"server": {"path": "built", "native": "any", "build": ["sh", "-c", script]}}
@@ -323,7 +318,9 @@ def test_a_stamped_checkout_of_a_release_does_not_upgrade_from_itself(tmp_path, 
         write_project(tmp_path, {"from": "last-release"}, ONE, own=version, binaries=binaries)
         commit(tmp_path, f"v{version}.0")
     subprocess.run(["sh", "-c", f"{edit}; {script}"], cwd=tmp_path, check=True)
-    assert with_last_release(load_environment_if_valid(tmp_path / "web.yaml")).upgrade.old.release == release
+    old = with_last_release(load_environment_if_valid(tmp_path / "web.yaml")).upgrade.old
+    assert old.release == release
+    assert [named in warning for warning in old.warnings if "`stamps`" in warning] == [True] * bool(named)
 
 
 @pytest.mark.parametrize(
@@ -336,7 +333,7 @@ def test_a_stamped_checkout_of_a_release_does_not_upgrade_from_itself(tmp_path, 
         ("touch app/migration.py; echo more >> README.md", None),
         ("echo 1 > app/migration.py; git add app", "v2.0"),
         ("touch app/migration.py; echo migration.py > .gitignore", "v1.0"),
-        ("touch app/_version.py app/debug.log", "v1.0"),
+        ("touch app/_version.py debug.log", "v1.0"),
     ],
 )
 def test_untracked_source_does_not_make_the_run_skip_a_release(tmp_path, monkeypatch, keys, edit, release):
@@ -345,6 +342,7 @@ def test_untracked_source_does_not_make_the_run_skip_a_release(tmp_path, monkeyp
     (project := tmp_path / "project").joinpath("app").mkdir(parents=True)
     write_project(project, {"from": "last-release"}, ONE, binaries={"server": keys | {"native": "any"}})
     (project / "README.md").touch()
+    (project / "chaos-project.yaml").write_text("{version: 1, stamps: [app/_version.py]}")
     commit(project)
     for version in "12":
         write_server(project / "app/__main__.py", version)
@@ -699,25 +697,23 @@ def release_source(folder: Path, old: dict[str, str], new: dict[str, str], **key
 
 
 @pytest.mark.parametrize(
-    ("file", "template", "is_rejected"),
+    ("file", "project", "outcome"),
     [
-        ("requirements.txt", "raft==N", True),
-        ("requirements.txt", "raft==1  # N", False),
-        ("pyproject.toml", "[project]\ndependencies = ['raft==N']", True),
-        ("pyproject.toml", "[project]\nversion = 'N'", False),
-        ("uv.lock", "[[package]]\nname = 'raft'\nversion = 'N'", True),
-        ("uv.lock", "[[package]]\nname = 'own'\nversion = 'N'\nsource = {editable = '.'}", False),
-        ("package-lock.json", '{"packages": {"node_modules/raft": {"version": "N"}}}', True),
-        ("package-lock.json", '{"packages": {"": {"version": "N"}}}', False),
+        ("requirements.txt", "inputs: [../requirements.txt]", "rejected"),
+        ("conf/a.ini", "", "rejected"),
+        ("requirements.txt", "", "named"),
+        ("tests/test_app.py", "test_inputs: [../tests]", "ignored"),
     ],
 )
-def test_a_release_must_not_run_with_newer_dependencies(tmp_path, monkeypatch, file, template, is_rejected):
-    """The project's own version is no dependency, and a newer settings file of the tests is no part of the release."""
+def test_a_release_must_not_silently_run_with_newer_files(tmp_path, monkeypatch, file, project, outcome):
+    """Only a declared file prevents the run, and only if the release has its own version of that file."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
-    old, new = ({file: template.replace("N", number)} for number in "12")
-    path = release_source(tmp_path / "own", old, new | {"chaos/a.ini": ""}, env={"A": "${environment.dir}/a.ini"})
-    with pytest.raises(CannotRun, match=file) if is_rejected else contextlib.nullcontext():
-        assert with_last_release(load_environment_if_valid(path)).upgrade.old.release == "v1.0"
+    old = {file: "1", "chaos/chaos-project.yaml": f"version: 1\n{project}"}
+    path = release_source(tmp_path / "own", old, {file: "2", "conf/new.ini": ""}, env={"A": "${environment.dir}/../conf"})
+    with pytest.raises(CannotRun, match=file) if outcome == "rejected" else contextlib.nullcontext():
+        chosen = with_last_release(load_environment_if_valid(path)).upgrade.old
+        assert (chosen.release, "conf/new.ini" in chosen.warnings[0]) == ("v1.0", True)
+        assert (file in str(chosen.warnings)) == (outcome == "named")
 
 
 @nightly

@@ -146,8 +146,8 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
         try:
             for end in (bad, good):
                 runner.builds.require_build(end)
-            untested = describe_untested_changes(runner, old, new)
-            build_notes = [*runner.describe_borrowed_files(old), *runner.describe_releases([scenario], old, new)]
+            untested, unvaried = describe_untested_changes(runner, old, new)
+            build_notes = [*runner.describe_borrowed_files(old), *runner.describe_releases([scenario], old, new), *unvaried]
             for note in untested:
                 logger.warning(f"warning: {note}")
             stopped = bisection.run_search(runs=search.runs, time_budget=search.time_budget)

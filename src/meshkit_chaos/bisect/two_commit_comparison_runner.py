@@ -20,7 +20,7 @@ from meshkit_chaos.bisect.paired_build_statistics import (
 )
 from meshkit_chaos.bisect.result_json_types import CompareResult
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, describe_trial, open_commit_runner
-from meshkit_chaos.bisect.untested_changes import describe_unreferenced_changes, describe_untested_changes
+from meshkit_chaos.bisect.untested_changes import describe_untested_changes
 from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.clock import SystemClock
@@ -150,12 +150,14 @@ def _compare_builds(
         return nothing_to_run("the change does not touch the modules of any scenario")
     runner.check_permitted(scenarios)
     head, base = runner.builds.require_build(comparison.head), runner.builds.require_build(comparison.base)
-    untested = describe_untested_changes(runner, comparison.base, comparison.head)
+    untested, unvaried = describe_untested_changes(runner, comparison.base, comparison.head)
     notes = (*untested, *notes, *runner.describe_borrowed_files(comparison.base))
     if head.identity == base.identity:
         if untested:
-            return _unfinished_result(comparison, "Both commits produce identical builds, so nothing was run.", *notes)
-        notes += tuple(describe_unreferenced_changes(runner, comparison.base, comparison.head))
+            return _unfinished_result(
+                comparison, "Both commits produce identical builds, so nothing was run.", *notes, *unvaried
+            )
+        notes += tuple(unvaried)
         return nothing_to_run("both commits produce identical binaries")
     for note in untested:
         logger.warning(f"warning: {note}")
@@ -165,6 +167,7 @@ def _compare_builds(
         trials, {one.id: [item.id for item in one.objectives if not item.informational] for one in scenarios}
     )
     verdict, sentence = summarize_differences(found)
+    notes += tuple(unvaried) if verdict != "fail" else ()
     if untested and verdict == "pass":
         verdict, sentence = "inconclusive", "Inconclusive: only part of the change was compared"
     for scenario, pairs in trials.items():

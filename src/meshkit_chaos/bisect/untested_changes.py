@@ -1,28 +1,27 @@
 """Finds the changes between two commits that can affect the members, but that running their builds does not test.
 
 Only the builds differ between the runs of ``bisect`` and ``compare``. Every other file comes from one commit, so a change to it
-has no effect on the runs, and neither command may then report that the commits behave the same.
+has no effect on the runs, and neither command may then report that the commits behave the same without naming the file.
 """
 
 from __future__ import annotations
 
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from meshkit_chaos.bisect.single_commit_runner import CommitRunner
 from meshkit_chaos.commit_builds.commit_range import Commit
-from meshkit_chaos.commit_builds.dependency_lists import DEPENDENCY_HINT, find_replaced_dependencies
-from meshkit_chaos.commit_builds.outside_inputs import (
-    NOT_READ,
-    InputFinder,
-    list_changes,
+from meshkit_chaos.commit_builds.unvaried_changes import (
+    find_unvaried_changes,
+    has_other_output,
+    read_files_of_commit,
     system_programs,
 )
-from meshkit_chaos.commit_builds.python_imports import IMPORT_HINT, find_imports_outside_builds
-from meshkit_chaos.commit_builds.replaced_files import find_replaced_files
 from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.errors import DocumentError
 from meshkit_chaos.input_files import load_environment_if_valid, named_environment_file, read_document
+from meshkit_chaos.project.settings import PROJECT_FILE
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -30,56 +29,55 @@ from meshkit_chaos.tested_files.declarations import hash_settings
 from meshkit_chaos.text_formatting import format_list
 
 
-def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) -> list[str]:
-    """Return a sentence for each kind of change that the builds of two commits leave untested. Both must have been built."""
-    recipe = runner.builds.recipe
-    before, after = runner.builds.known[old.id], runner.builds.known[new.id]
-    changed, first = list_changes(runner.builds, old, new)
-    documents = changed.intersection(map(str, runner.documents))
-    finder = InputFinder(runner.builds, changed - documents, runner.documents)
-    files = finder.find_inputs(new, has_same_builds=before.identity == after.identity)
-    used = binaries_used_by(*runner.environment.all_programs)
-    sentences = []
-    if files:
-        sentences.append(
-            f"Changes to {format_list(map(one_line, sorted(files)))} are not compared, because the members may read these "
-            "files from outside a build. List their directory under `binaries` and use it only as ${binary.NAME}, or use "
-            "`meshkit-chaos run` on each commit."
+class UntestedChanges(NamedTuple):
+    """Sentences about the changes that the builds of two commits leave untested."""
+
+    certain: list[str]
+    """The system is declared to use these changes, which rules out an all-clear."""
+    possible: list[str]
+    """These changes matter only if the system reads files that nothing declares."""
+
+
+def describe_untested_changes(runner: CommitRunner, old: Commit, new: Commit) -> UntestedChanges:
+    """Describe the changes that the builds of two commits leave untested. Both must have been built."""
+    builds, recipe = runner.builds, runner.builds.recipe
+    before, after = builds.known[old.id], builds.known[new.id]
+    changed, documents = set(builds.repository.differing_paths(old, new)), set(map(str, runner.documents))
+    first, added_with_test = _find_start_of_test(runner, old, new)
+    declared = read_files_of_commit(builds, runner.scenarios.scenarios, str(runner.options.file)).declared
+    is_rebuilt = has_other_output(builds, old, after.digests, after.images)
+    unvaried = find_unvaried_changes(builds, declared, old, changed - documents, is_rebuilt=is_rebuilt)
+    shared, used = unvaried.shared - added_with_test, binaries_used_by(*runner.environment.all_programs)
+    certain = []
+    if shared:
+        certain.append(
+            f"Changes to {format_list(map(one_line, sorted(shared)))} are not compared, because all runs use one version of "
+            "these files. List their directory under `binaries` and use it only as ${binary.NAME}, or use `meshkit-chaos run` "
+            "on each commit."
         )
-    if documents and _has_other_launch_settings(runner, old, first, new):
-        sentences.append(
+    if (changed - added_with_test) & documents and _has_other_launch_settings(runner, old, first, new):
+        certain.append(
             f"Changes to how {recipe.document} starts the members are not compared, because all runs use one version of that "
             "file. To test them, use `meshkit-chaos run` on each commit."
         )
     if unused := [name for name, digest in after.digests.items() if name not in used and digest != before.digests[name]]:
-        sentences.append(f"Changes to the binary {format_list(unused)} are not compared, because no command uses it.")
-    if modules := {name for commit in (old, new) for name in find_imports_outside_builds(runner.builds, commit, changed)}:
-        sentences.append(
-            f"Changes to the module {format_list(sorted(modules))} are not compared, because Python imports it from your "
-            f"checkout or an installed copy. To test them, {IMPORT_HINT}."
-        )
-    is_built = any(binary.build for binary in recipe.varied) and before.identity != after.identity
-    root, others = runner.builds.repository.root, changed - files
-    lists = sorted(find_replaced_dependencies(root, old, new, others) | find_replaced_dependencies(root, new, old, others))
-    if lists and not is_built and not after.images and any(binary.native == "any" for binary in recipe.varied):
-        sentences.append(
-            f"Changes to {format_list(map(one_line, lists))} are not compared, because all runs use the packages on this "
-            f"machine. To test them, {DEPENDENCY_HINT}."
-        )
-    replaced = find_replaced_files(runner.builds, old, new, has_same_builds=before.identity == after.identity)
-    if names := format_list(map(one_line, sorted(replaced - {*map(str, runner.documents), *files}))):
-        sentences.append(
-            f"Changes to {names} are not compared, because {old.short} was built and started with newer files. To test them, "
-            "start from a commit that has these files, or use `meshkit-chaos run` on each commit."
-        )
-    return sentences
+        certain.append(f"Changes to the binary {format_list(unused)} are not compared, because no command uses it.")
+    if not (names := format_list(map(one_line, sorted((unvaried.other | unvaried.shared) - shared)))):
+        return UntestedChanges(certain, [])
+    if is_rebuilt:
+        return UntestedChanges(certain, [f"Changes to {names} were varied only as far as they affect the build."])
+    advice = f"If the system uses these files, list them under `binaries`, or under `inputs` in {PROJECT_FILE}."
+    return UntestedChanges(certain, [f"Changes to {names} were not varied, because they are in no build. {advice}"])
 
 
-def describe_unreferenced_changes(runner: CommitRunner, old: Commit, new: Commit) -> list[str]:
-    """Return the assumption on which the all-clear for two equal builds rests, if any file changed that could matter."""
-    changed = sorted(path for path in list_changes(runner.builds, old, new)[0] if not NOT_READ.fullmatch(path))
-    names = format_list(map(one_line, changed))
-    return [f"This assumes that members do not read {names} from your checkout."] if changed else []
+def _find_start_of_test(runner: CommitRunner, old: Commit, new: Commit) -> tuple[Commit, set[str]]:
+    """Return the first commit of the range that has the environment file, and the unchanged files that came with it."""
+    repository, document = runner.builds.repository, runner.builds.recipe.document
+    if not document or repository.tracked_path(repository.root / document, old):
+        return old, set()
+    first = next(iter(repository.commits_touching(old, new, [Path(document)])), new)
+    earlier = repository.differing_paths(old, repository.commit(first.parents[0])) if first.parents else []
+    return first, set(repository.differing_paths(old, first, only="A")) - {*earlier, *repository.differing_paths(first, new)}
 
 
 def _has_other_launch_settings(runner: CommitRunner, old: Commit, first: Commit, new: Commit) -> bool:

@@ -41,10 +41,13 @@ def plan_command(
     SELECTION is a list of scenario ids or globs, by default all scenarios. The command does not change the system under test,
     and runs no command from your files. It may query a container engine or Kubernetes cluster for its capabilities.
 
+    In a git repository, it also lists the files that a run would record as the system and as the test.
+
     Exits with code 2 if a scenario cannot run.
     """
     from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter  # noqa: PLC0415  # start-up time
     from meshkit_chaos.environments.kinds.driver import DeploymentReview, load_driver  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.execution.tested_files_preview import format_preview, preview_tested_files  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
     from meshkit_chaos.plan.data_destruction import reject_data_destruction  # noqa: PLC0415  # start-up time
     from meshkit_chaos.report.plan_timeline import format_timeline  # noqa: PLC0415  # start-up time
@@ -72,19 +75,17 @@ def plan_command(
     notes = [*review.notes, *_describe_permissions([plan.scenario for plan in plans], described, is_up=is_up)]
     for warning in warnings:
         logger.warning(f"warning: {warning}")
+    files = preview_tested_files(described, chosen, str(file))
     if form == "json":
-        click.echo(
-            format_json(
-                {
-                    "plans": [to_plain_data(plan) for plan in plans],
-                    "cannot_run": refusals,
-                    "warnings": warnings,
-                    "notes": notes,
-                }
-            )
-        )
+        report = {
+            "plans": [to_plain_data(plan) for plan in plans],
+            "cannot_run": refusals,
+            "warnings": warnings,
+            "notes": notes,
+        }
+        click.echo(format_json(report | (files._asdict() if files else {})))
     else:
-        click.echo("\n\n".join(format_timeline(plan) for plan in plans))
+        click.echo("\n\n".join([*map(format_timeline, plans), *([format_preview(files)] if files else [])]))
         if plans and driver.local:
             click.echo(f"\n{_describe_machine_capacity(len(plans[0].capabilities.members))}")
         for note in notes:

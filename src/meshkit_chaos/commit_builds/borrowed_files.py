@@ -21,7 +21,7 @@ _SHELL_SCRIPT: Final = re.compile(r"[\w./-]+\.(?:sh|bash|mk)\b")
 
 
 def find_build_scripts(binary: BinaryDescription, root: Path) -> Iterator[Path]:
-    """Yield the scripts that a build command runs, and the shell scripts that those name, as paths from ``root``."""
+    """Yield the scripts that a build command itself names, as paths from ``root``."""
     if not binary.build:
         return
     program, *arguments = binary.build
@@ -30,13 +30,9 @@ def find_build_scripts(binary: BinaryDescription, root: Path) -> Iterator[Path]:
         words += [word for word in arguments if not word.startswith("-")][:1]
     elif Path(program).name == "make":
         words.append("Makefile")
-    pending = [os.path.normpath(Path(binary.folder, word)) for word in words]
-    for path in pending:  # the list grows
+    for path in dict.fromkeys(os.path.normpath(Path(binary.folder, word)) for word in words):
         if not path.startswith(("/", "../")) and os.path.isfile(root / path):  # noqa: PTH113  # the word may be too long
             yield Path(path)
-            names = _SHELL_SCRIPT.findall((root / path).read_text("utf-8", "replace"))
-            bases = (Path(path).parent, Path(binary.folder))
-            pending += sorted({os.path.normpath(base / name.lstrip("/")) for base in bases for name in names} - {*pending})
 
 
 def list_test_directory(root: Path, folder: Path, *, outputs: Collection[Path]) -> Iterator[Path]:

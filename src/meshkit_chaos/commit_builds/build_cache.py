@@ -20,7 +20,6 @@ from meshkit_chaos.clock import Clock
 from meshkit_chaos.commit_builds.borrowed_files import borrow_files, borrowed_digest, find_build_scripts, list_test_directory
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
-from meshkit_chaos.commit_builds.version_stamps import read_edits
 from meshkit_chaos.commit_builds.worktrees import Worktrees
 from meshkit_chaos.durable_files import make_folders, sync_folder, write_durably
 from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
@@ -43,7 +42,6 @@ class CommitBuild(Struct, frozen=True, kw_only=True):
 
     ``digests`` maps binary names to digests. ``problem`` is the reason if the commit does not build. ``images`` has
     the built image of each service, and ``borrowed`` the digests of the files that were added to the commit, by path.
-    ``rewritten`` has the tracked files and line ranges that the build itself changed.
     """
 
     digests: dict[str, str] = {}
@@ -51,7 +49,6 @@ class CommitBuild(Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
     images: dict[str, str] = {}
     borrowed: dict[str, str] = {}
-    rewritten: tuple[tuple[str, str], ...] = ()
 
     @property
     def identity(self) -> str | None:
@@ -319,7 +316,7 @@ class BuildCache:
             borrowed = borrow_files(wanted, root=Path(self.recipe.files_root), worktree=root)
             try:
                 digests = {binary.name: self._build_binary(binary, commit, root) for binary in binaries}
-                result = CommitBuild(digests=digests, images=self._build_images(root), rewritten=tuple(read_edits(root)))
+                result = CommitBuild(digests=digests, images=self._build_images(root))
             except EnvironmentProblem as error:
                 result = CommitBuild(problem=one_line(error.message.replace(f"{root}/", "")))
         if result.problem and missing and not with_newer_scripts:

@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.commit_builds.commit_range import Commit, CommitRange
-from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.git import GitUnavailable, call_git, safe_directory_hint
 from meshkit_chaos.logs import logger
 from meshkit_chaos.redaction.credentials import without_password
 from meshkit_chaos.report.text_escaping import one_line, truncate
+from meshkit_chaos.tested_files.checkout import Checkout
 from meshkit_chaos.text_formatting import format_count
 
 MAX_COMMITS: Final = 5000
@@ -99,11 +99,6 @@ class SourceRepository:
         options = ("-r", "-z", "--name-only", "--find-renames" if "R" in only else "--no-renames", f"--diff-filter={only}")
         return self._git_output("diff-tree", *options, "--ignore-submodules=none", old.id, new.id, "--").split("\0")[:-1]
 
-    def lost_paths(self, old: Commit, new: Commit, *, only: str) -> list[str]:
-        """Return the paths that were deleted (D) or modified (M) between two commits. An unchanged move does not count."""
-        options = ("-r", "-z", "--name-only", "--find-renames=100%", f"--diff-filter={only}")
-        return self._git_output("diff-tree", *options, old.id, new.id, "--").split("\0")[:-1]
-
     def path_before_move(self, path: Path, old: Commit, new: Commit) -> Path:
         """Return where ``old`` has a file or directory of ``new``, or the same path if that is unknown or ambiguous."""
         origin = self._follow_moves(path, old, new)
@@ -145,11 +140,6 @@ class SourceRepository:
             if after.is_relative_to(path):
                 origins |= {one for one in (before, *before.parents) if one / after.relative_to(path) == before}
         return origins.pop() if len(origins) == 1 else path
-
-    def was_edited(self, path: str, old: Commit, new: Commit) -> bool:
-        """Return whether a file's content changed between two commits after it was added, even under another name."""
-        options = ("--follow", "--format=", "--name-status", f"{old.id}..{new.id}")
-        return bool(re.search(r"(?m)^(M|[RC]0)", self._git_output("log", *options, "--", path)))
 
     def has_source(self, path: Path, commit: Commit) -> bool:
         """Return whether a path from the root is a commit's file or directory, or is in one of its submodules or links."""
@@ -195,8 +185,7 @@ class SourceRepository:
 
     def uncommitted_paths(self) -> list[str]:
         """Return the tracked files that differ from the commit that is checked out."""
-        rows = self._git_output("--no-optional-locks", "status", "--porcelain", "-z", "--no-renames", "--untracked-files=no")
-        return sorted({*(row[3:] for row in rows.split("\0")[:-1]), *list_hidden_edits(self.root)})
+        return sorted(Checkout(self.root).list_edits("HEAD"))
 
     def merge_base(self, first: Commit, second: Commit) -> str:
         """Return the id of the common ancestor of two commits. Raise UsageError if they have none."""

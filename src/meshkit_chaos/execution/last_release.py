@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -15,10 +16,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.commit_builds.build_cache import BuildCache, derive_recipe
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
-from meshkit_chaos.commit_builds.outside_inputs import NOT_READ
-from meshkit_chaos.commit_builds.release_checks import check_release_build
-from meshkit_chaos.commit_builds.untracked_files import find_untracked_inputs
-from meshkit_chaos.commit_builds.version_stamps import find_edited_files, is_stamp_file
+from meshkit_chaos.commit_builds.unvaried_changes import find_unvaried_changes, has_other_output, read_files_of_commit
 from meshkit_chaos.commit_builds.worktrees import open_worktrees
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.shared_template_variables import environment_values
@@ -31,10 +29,14 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.binary_requirement_verification import digest_of
 from meshkit_chaos.native_binaries.directory_content import hash_content, list_build
 from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases, read_trees
+from meshkit_chaos.project.settings import PROJECT_FILE
 from meshkit_chaos.scenario.binary_references import binaries_used_by
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.upgrade_settings import UpgradeSettings
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.tested_files.declarations import hash_settings, matches
+from meshkit_chaos.tested_files.lists import FileList, differing_paths
+from meshkit_chaos.tested_files.recording import FilesOfCommit
 from meshkit_chaos.text_formatting import format_list
 
 _MAX_RELEASES: Final = 10
@@ -79,7 +81,7 @@ def _choose_for_checkout(
         with open_worktrees(cache, repository) as worktrees:
             builds = BuildCache(cache, recipe, worktrees=worktrees, clock=SystemClock(), report=logger.info)
             if newest not in tags:
-                _check_untracked_files(builds, newest)
+                _reject_untracked_files(read_files_of_commit(builds), newest)
                 logger.info(f"skipping the release {newest}, which is the version that you have checked out")
             new = at_version(description, "new")
             images = load_driver(new).build_images(new, str) if recipe.builds_images(repository) else {}
@@ -140,25 +142,27 @@ def _with_first_different(
     is_checkout: bool = False,
 ) -> EnvironmentDescription:
     """Choose the first release in which the members have other binaries or images than the new version."""
-    used, edited = binaries_used_by(*description.members), builds.repository.uncommitted_paths() if is_checkout else []
-    warnings = []
+    used, files = binaries_used_by(*description.members), read_files_of_commit(builds)
+    edits = files.checkout.list_edits(files.commit) if is_checkout else {}
+    edited = [path for path in edits if not matches(path, files.declared.stamps)]
+    warnings: list[str] = []
     for tag in tags:
         commit = builds.repository.commit(f"refs/tags/{tag}")
-        build = builds.require_build(commit)
-        if is_checkout and _is_stamped_checkout(builds, tag, commit):
-            _check_untracked_files(builds, tag)
-            logger.info(f"skipping the release {tag}, which differs from your checkout only in version stamps or documents")
+        if is_checkout and _is_release(files, commit, edits):
+            _reject_untracked_files(files, tag)
+            logger.info(f"skipping the release {tag}, which has the same system files as your checkout")
             continue
-        is_same = build.images == images and all(digests[name] == one for name, one in build.digests.items() if name in used)
-        for warning in check_release_build(builds, tag, commit, edited=edited, has_same_builds=is_same):
-            logger.warning(f"warning: {warning}")
-            warnings.append(warning)
-        if is_same:
+        build = builds.require_build(commit)
+        changed = {*builds.repository.differing_paths(commit, builds.recipe.commit), *edited}
+        is_rebuilt = has_other_output(builds, commit, digests, images)
+        warnings += _check_unvaried_changes(builds, files, tag, commit, changed, is_rebuilt=is_rebuilt)
+        if build.images == images and all(digests[name] == one for name, one in build.digests.items() if name in used):
             logger.info(f"skipping the release {tag}, which has the same digest as the new version")
             continue
         if is_checkout:  # the results of `bisect` and `compare` name the release once, and not for each run
-            target = f"; the checkout has uncommitted changes in {format_list(map(repr, edited))}" if edited else ""
+            target = f"; the checkout has uncommitted changes in {_quote(edited)}" if edited else ""
             logger.info(f"upgrading from the release {tag}{target}")
+            warnings += map(_warn, _describe_possible_stamps(files, tag, commit, edits))
         cached = builds.with_binaries_of(description, commit).binaries
         binaries = {name: cached[name].path for name in build.digests} | settings_of(description, "old").binaries
         return _with_old_version(
@@ -167,26 +171,73 @@ def _with_first_different(
     raise _no_other_release(tags)
 
 
-def _is_stamped_checkout(builds: BuildCache, tag: str, release: Commit) -> bool:
-    """Return whether the checkout is this release in spite of its edits, so that an upgrade from it would test nothing."""
-    sources = [binary.path for binary in builds.recipe.varied if not binary.build]  # their digests never differ by chance
-    committed = builds.repository.differing_paths(release, builds.recipe.commit)
-    if any(not NOT_READ.fullmatch(path) or any(map(Path(path).is_relative_to, sources)) for path in committed):
-        return False
-    files = find_edited_files(builds.repository.root, tag=tag, commit=release.id, rewritten=builds.known[release.id].rewritten)
-    return all(map(NOT_READ.fullmatch, files))
+def _is_release(files: FilesOfCommit, release: Commit, edits: FileList) -> bool:
+    """Return whether the checkout has a release's system. A rebuild of the same files may have another digest by chance."""
+    own = files.checkout.load_environment(release.id, files.environment_file)
+    has_same_settings = own is None or hash_settings(own) == files.read_settings()
+    return has_same_settings and files.system_of(release.id) == files.system_of(files.commit, edits)
 
 
-def _check_untracked_files(builds: BuildCache, tag: str) -> None:
-    """Raise CannotRun if untracked source may make the checkout a new version. Either guess could test the wrong upgrade."""
-    found = find_untracked_inputs(builds.repository.root, builds.recipe)
-    if sources := [path for path, is_source in found.items() if is_source and not is_stamp_file(path)]:
-        raise CannotRun(
-            f"your checkout differs from {tag} only in untracked files, such as {sources[0]!r}",
-            hint=f"`git add` them to upgrade from {tag}, or list them in .gitignore to upgrade to {tag}",
+def _describe_possible_stamps(files: FilesOfCommit, tag: str, release: Commit, edits: FileList) -> Iterator[str]:
+    """Yield a warning if only uncommitted changes make the checkout a new version, because a job may have written them."""
+    if files.system_of(release.id) == files.committed:
+        edited = differing_paths(files.committed, files.system_of(files.commit, edits)) or [files.environment_file]
+        yield (
+            f"your checkout differs from {tag} only in {_quote(edited)}; if a job writes version stamps there, list the files "
+            f"under `stamps` in {PROJECT_FILE}, because {tag} is otherwise upgraded to itself"
         )
-    if found:
-        logger.warning(f"warning: untracked files, such as {min(found)!r}, do not count as changes since {tag}")
+
+
+def _reject_untracked_files(files: FilesOfCommit, tag: str) -> None:
+    """Raise CannotRun if untracked files may make the checkout a new version. Either guess could test the wrong upgrade."""
+    tracked = files.system_of(files.commit, files.checkout.list_edits(files.commit))
+    if new := differing_paths(tracked, files.system_of(files.commit, files.find_edits())):
+        raise CannotRun(
+            f"your checkout differs from {tag} only in untracked files: {_quote(new)}",
+            hint=f"`git add` them to upgrade from {tag}; to upgrade to {tag}, list them in .gitignore, or under `stamps` in "
+            f"{PROJECT_FILE}",
+        )
+
+
+def _check_unvaried_changes(
+    builds: BuildCache, files: FilesOfCommit, tag: str, release: Commit, changed: set[str], *, is_rebuilt: bool
+) -> list[str]:
+    """Log and return notes on the changes that an upgrade from a release does not test.
+
+    Raises CannotRun if the members would read a newer version of one of the release's files, and so not be that release.
+    """
+    repository, recipe = builds.repository, builds.recipe
+    find = partial(find_unvaried_changes, builds, files.declared, release, changed, is_rebuilt=is_rebuilt)
+    own_files = set(files.checkout.list_commit(release.id))
+    if replaced := find(only_members=True).shared & own_files:
+        raise CannotRun(
+            f"the members of {tag} would read {_quote(replaced)} from your checkout, which has changed since",
+            hint="copy the files into the image, or list them under `binaries` and use them only as ${binary.NAME}; builds "
+            "must write into the repository",
+        )
+    unvaried, notes = find(), []
+    current = {*unvaried.shared, *unvaried.other.intersection(builds.known[release.id].borrowed)}
+    current |= {recipe.document} & changed & own_files
+    if current:
+        notes.append(_warn(f"{tag} runs with the current {_quote(current)}, whose changes are not tested"))
+    for path in (Path(binary.path) for binary in recipe.varied if not binary.build and recipe.document not in own_files):
+        if (origin := repository.path_before_move(path, release, recipe.commit)) != path:
+            notes.append(_warn(f"{tag} has no {str(path)!r}, so its build uses the earlier location, {str(origin)!r}"))
+    if (other := unvaried.other - current) and is_rebuilt:  # the usual case for compiled code, which deserves no warning
+        notes.append(f"changes to {_quote(other)} since {tag} are tested only as far as they affect the build")
+        logger.info(notes[-1])
+    elif other:
+        notes.append(_warn(f"changes to {_quote(other)} since {tag} are not tested, because they are in no build"))
+    return notes
+
+
+def _warn(warning: str) -> str:
+    logger.warning(f"warning: {warning}")
+    return warning
+
+
+def _quote(paths: Iterable[str]) -> str:
+    return format_list(map(repr, sorted(paths)))
 
 
 def _no_other_release(tags: list[str]) -> CannotRun:

@@ -90,19 +90,15 @@ class DeploymentReview:
 class ProjectSources:
     """The local files of a system, besides those that its environment file passes to commands.
 
-    The images of ``built_members`` are built from ``contexts`` and ``dockerfiles``, with the arguments in ``build_settings``.
+    Its images are built from ``contexts`` and ``dockerfiles``, with the arguments in ``build_settings``.
     ``inputs`` are read at deployment. ``member_mounts`` are those among them that the members see as files.
     """
 
     contexts: Sequence[Path] = ()
     dockerfiles: Sequence[Path] = ()
     build_settings: str = ""
-    built_members: Sequence[str] = ()
     inputs: Sequence[Path] = ()
     member_mounts: Sequence[Path] = ()
-    runs_in_containers: bool = False
-    has_local_base_image: bool = False
-    """Whether an image is based on one that neither a registry nor the project's own build supplies."""
 
 
 class Driver:

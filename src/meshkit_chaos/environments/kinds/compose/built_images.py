@@ -50,13 +50,6 @@ def base_images(model: ComposeModel, original_name: str) -> set[str]:
     }
 
 
-def is_other_base_image(model: ComposeModel, image: str) -> bool:
-    """Return whether a build refers to this image, although no service builds it."""
-    own = {_short_name(one) for images in _built_names(model, model["name"]).values() for one in images}
-    builds = (service["build"] for service in model["services"].values() if "build" in service)
-    return _short_name(image) not in own and any(_mentions(_build_inputs(build), image) for build in builds)
-
-
 def _built_names(model: ComposeModel, project: str) -> dict[str, list[str]]:
     """Return every name that ``compose build`` gives each service's image."""
     return {

@@ -9,7 +9,7 @@ from itertools import product
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.compose.built_images import base_images, is_other_base_image, with_named_images
+from meshkit_chaos.environments.kinds.compose.built_images import base_images, with_named_images
 from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE_OR_BUSY, DockerEngine
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
@@ -34,14 +34,12 @@ def find_sources(description: EnvironmentDescription, model: ComposeModel) -> Pr
         contexts=[Path(path) for path in contexts if path.startswith("/")],
         dockerfiles=[Path(build["context"], build.get("dockerfile", "Dockerfile")) for build in builds],
         build_settings=json.dumps([sorted(built), builds], sort_keys=True, ensure_ascii=False),
-        built_members=[member for member, service in services.items() if service in built],
         inputs=[
             *(folder / file for file in (*settings.files, *settings.env_files)),
             default_env_file,
             *find_mounted_paths(model, model["services"]),
         ],
         member_mounts=list(find_mounted_paths(model, services.values())),
-        runs_in_containers=True,
     )
 
 
@@ -101,12 +99,6 @@ def _take_build_sections(model: ComposeModel, own: ComposeModel) -> None:
                 if all(one.get(key) == current.get(key) for key in ("context", "dockerfile", "target"))
             ]
             service["build"] = copy.deepcopy(builds.get(name) or next(iter(renamed), current))
-
-
-async def has_local_base_image(engine: DockerEngine, model: ComposeModel) -> bool:
-    """Return whether a build starts from an image that was made on this Engine in some other way."""
-    local = (one for one in await engine.get("/images/json") if not one.get("RepoDigests"))
-    return any(is_other_base_image(model, tag) for one in local for tag in one.get("RepoTags") or ())
 
 
 async def _build_and_keep(project: ComposeProject, engine: DockerEngine, model: ComposeModel) -> dict[str, str]:

@@ -15,7 +15,7 @@ from msgspec import structs
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.installed_versions import needs_both_versions
-from meshkit_chaos.environments.kinds.compose.commit_images import build_relocated_images, find_sources, has_local_base_image
+from meshkit_chaos.environments.kinds.compose.commit_images import build_relocated_images, find_sources
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S
@@ -141,8 +141,7 @@ class ComposeDriver(Driver):
     def find_sources(self, description: EnvironmentDescription) -> ProjectSources:
         async def find() -> ProjectSources:
             model = await ComposeProject(_dry_run_state(description, {}), dry_run=True).read_files()
-            async with aclosing(DockerEngine(await detect_engine())) as engine:
-                return replace(find_sources(description, model), has_local_base_image=await has_local_base_image(engine, model))
+            return find_sources(description, model)
 
         return _run_preflight(find())
 
