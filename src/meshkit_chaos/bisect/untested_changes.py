@@ -10,6 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from msgspec import structs
+
 from meshkit_chaos.bisect.single_commit_runner import CommitRunner
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.unvaried_changes import (
@@ -109,4 +111,5 @@ def _launch_settings(runner: CommitRunner, found: EnvironmentDescription, assume
     programs = [word for one in system_programs(found) for word in one.command[:1]]
     programs += [one.path + one.digest for one in found.binaries.values() if (one.name, bool(one.build)) not in varied]
     joining = found.membership.env if found.membership else None
-    return hash_settings(found), [expand_variables(found, word) for word in programs], found.settings, joining
+    settings = hash_settings(structs.replace(found, binaries={}))  # each commit is built with its own `binaries`
+    return settings, [expand_variables(found, word) for word in programs], found.settings, joining
