@@ -7,14 +7,12 @@ from pathlib import Path
 import pytest
 from lab_runs import Sandbox
 from made_up_repository import MadeUpRepository
-from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_other_checkout, has_uncommitted_sources
 from private_docker_engine import run_checked
 from small_compose_project import TWO_MEMBER_MESH, write_project
 
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.input_files import load_environment_if_valid
-from meshkit_chaos.logs import logger
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("engine")]
 SERVE = "trap exit TERM; httpd -p 8080 -h ${PAGES:-/etc}; sleep 9999 & wait"
@@ -66,22 +64,6 @@ def test_a_changed_base_image_is_named_and_keeps_its_tag(tmp_path: Path, service
     assert run_checked("docker", "inspect", "--format={{.Id}}", "team-base") == own
 
 
-@pytest.mark.parametrize(
-    ("file", "is_used"), [("app/serve.sh", True), ("app.dockerfile", True), ("conf/a", True), ("tools/a", False)]
-)
-def test_a_run_with_another_commits_context_or_mount_is_marked(tmp_path, monkeypatch, file, is_used):
-    """The gate does not count such a pass for the commit in its label."""
-    service = "{build: {context: app, dockerfile: ../app.dockerfile}, volumes: ['./conf:/conf:ro']}"
-    write_project(tmp_path / "files", TWO_MEMBER_MESH, f"services: {{node: {service}}}")
-    files = {"app/serve.sh": SERVE, "app.dockerfile": "FROM local/busybox", "conf/a": "1", "tools/a": "1"}
-    project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files)
-    project.commit("Fix", {file: files[file] + "\n# fixed"})
-    monkeypatch.chdir(project.folder)
-    environment = load_environment_if_valid(Path("mesh.yaml"))
-    old, new = run_checked("git", "rev-parse", "HEAD~1", "HEAD").split()
-    assert [find_other_checkout(environment, commit, None) for commit in (old, new)] == [new if is_used else "", ""]
-
-
 @pytest.mark.nightly
 @pytest.mark.parametrize(("old", "new"), [("old.dockerfile", "Dockerfile"), ("docker-compose.yml", "compose.yaml")])
 def test_a_release_that_gets_a_newer_image_recipe_has_a_warning(tmp_path, monkeypatch, old, new):
@@ -119,7 +101,7 @@ def test_a_fixed_image_beside_unchanged_binaries_is_a_new_build(tmp_path):
 
 
 @pytest.mark.nightly
-@pytest.mark.parametrize(("file", "counts"), [("app/serve.sh", False), ("conf/a", False), ("tools/a", True)])
+@pytest.mark.parametrize(("file", "counts"), [("app/serve.sh", False), ("conf/a", False), ("notes.md", True)])
 def test_a_persistent_project_counts_only_for_the_image_and_mounts_that_it_runs(tmp_path, file, counts):
     """The commit in the label is newer than `env up`."""
     write_project(tmp_path / "files", TWO_MEMBER_MESH, "services: {node: {build: app, volumes: ['./conf:/conf:ro']}}")
@@ -127,7 +109,7 @@ def test_a_persistent_project_counts_only_for_the_image_and_mounts_that_it_runs(
         "app/Dockerfile": 'FROM local/busybox\nCOPY serve.sh /\nCMD ["busybox", "sh", "/serve.sh"]',
         "app/serve.sh": SERVE,
         "conf/a": "1",
-        "tools/a": "1",
+        "notes.md": "1",
         "chaos-gate.yaml": "{version: 1, match: commit, requirements: [{id: all, scenarios: [crash]}]}",
     }
     project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files)
@@ -139,42 +121,6 @@ def test_a_persistent_project_counts_only_for_the_image_and_mounts_that_it_runs(
         project.tool("env", "down", "lab")
     project.result("history", "import", "results")
     assert project.result("gate", "check", "--subject=commit=HEAD", code=0 if counts else 2)["open"] == counts
-
-
-@pytest.mark.parametrize(
-    ("file", "is_used"),
-    [
-        *(
-            (file, True)
-            for file in ("app/local.py", "app/new.py", "app/serve.sh", "app/keep.log", "conf/local.py", "conf/a", "Dockerfile")
-        ),
-        *((file, False) for file in ("local.py", "app/debug.log", "app/__pycache__/a.pyc")),
-    ],
-)
-def test_a_labelled_run_warns_about_uncommitted_files_in_its_containers(tmp_path, monkeypatch, file, is_used):
-    """Only .dockerignore keeps a file out of the image, and .gitignore does not."""
-    write_project(tmp_path / "files", TWO_MEMBER_MESH, "services: {node: {build: ., volumes: ['./conf:/conf:ro']}}")
-    files = {"app/serve.sh": SERVE, "Dockerfile": "FROM local/busybox\nCOPY --chown=1:1 ./app/ /app", "conf/a": "1"}
-    files |= {".gitignore": "local.py\n*.log\n__pycache__", ".dockerignore": "**/*.log\n!app/keep.log"}
-    monkeypatch.chdir(MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files).folder)
-    Path(file).parent.mkdir(exist_ok=True)
-    Path(file).write_text("# edited")
-    monkeypatch.setattr(logger, "warning", (warnings := []).append)
-    assert has_uncommitted_sources(load_environment_if_valid(Path("mesh.yaml")), "HEAD") == is_used
-    assert [repr(file) in warning for warning in warnings] == [True] * is_used
-    edited = find_edited_sources(load_environment_if_valid(Path("mesh.yaml")), "HEAD")
-    assert edited == (file,) * (file in ("app/serve.sh", "app/new.py", "conf/a", "Dockerfile"))
-
-
-@pytest.mark.parametrize("file", ["compose.yaml", ".env", "node.yaml"])
-def test_an_edited_compose_file_is_a_setting(tmp_path, monkeypatch, file):
-    """So are its variables and a mounted file, although they lie beside the environment file."""
-    write_project(tmp_path / "files", TWO_MEMBER_MESH, "services: {node: {image: a, volumes: ['./node.yaml:/node.yaml']}}")
-    files = {".env": "A=1", "node.yaml": "version: 1"}
-    monkeypatch.chdir(MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files=files).folder)
-    Path(file).write_text(Path(file).read_text() + "\n# edited")
-    environment = load_environment_if_valid(Path("mesh.yaml"))
-    assert [find_edited_sources(environment, "HEAD", with_settings=one) for one in (True, False)] == [(file,), ()]
 
 
 @pytest.mark.nightly

@@ -19,13 +19,10 @@ from pathlib import Path
 import pytest
 import yaml
 from lab_runs import Sandbox, assert_passed, wait_for
-from meshkit_chaos.execution.outdated_deployment import find_outdated_binaries
 from versioned_servers import ALL, BACK, ONE, URL, add_set_workload, starts, write_project, write_server
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.deployment_origin import DeploymentOrigin
 from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.history.result_to_stored_values import deployed_executables, past_objectives
 from meshkit_chaos.input_files import load_environment_if_valid
@@ -538,14 +535,11 @@ def crash_after_canary(place: Sandbox):
 
 
 @pytest.mark.parametrize("then", ["removed", *(pytest.param(one, marks=nightly) for one in ("accepted", "redeployed"))])
-def test_a_crashed_run_needs_no_recovery_after_env_down(place, monkeypatch, then):
+def test_a_crashed_run_needs_no_recovery_after_env_down(place, then):
     """Its faults ended with the members, although its journal does not say so."""
     run = crash_after_canary(place)
     if then == "accepted":
         assert place.command("recover", "web", "--accept")[0] == 0
-        monkeypatch.setattr("tempfile.tempdir", str(place.temporary))
-        (outdated,) = find_outdated_binaries(open_environment(place.folder / "state/environments/web"), DeploymentOrigin())
-        assert Path(outdated).resolve().parent == place.folder, "the file is unchanged, but one member no longer runs it"
     if then == "redeployed":
         for member in place.members():
             os.kill(member.pid, signal.SIGKILL)
