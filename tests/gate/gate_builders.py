@@ -139,13 +139,17 @@ def make_decision(
     reader: HistoryReader,
     about: Policy | None = None,
     file: Overrides | None = None,
-    subject: Subject = SUBJECT,
+    subject: Subject | None = None,
     *,
     records: Records | None = None,
     defined: tuple[DefinedScenario, ...] = (),
 ) -> Decision:
-    """Evaluate the gate at ``NOW``, by default for ``SUBJECT`` with the commit policy. ``defined`` stands in for git."""
-    ref = "main" if defined else None
-    sources = Sources(reader, about or make_policy(), subject, now=NOW, records=records or Records(), policy_ref=ref)
+    """Evaluate the gate at ``NOW``, by default with the commit policy and what it matches of ``SUBJECT``.
+
+    ``defined`` stands in for git.
+    """
+    ref, policy = "main" if defined else None, about or make_policy()
+    subject = subject or (SUBJECT if policy.match == "digest" else Subject(pairs=SUBJECT.pairs))
+    sources = Sources(reader, policy, subject, now=NOW, records=records or Records(), policy_ref=ref)
     sources.required = RequiredTests(defined=defined)
     return evaluate_gate(sources, file or Overrides())

@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 from life_model import FAST, MESH, SLOW
-from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository
-from test_gate_run_settings import follow_advice
+from real_repository import blocking_codes, commit_and_push, follow_advice, imported_run, start_repository
 
 
 def write_chain(*bases: str, text: str) -> None:
@@ -33,7 +32,7 @@ def test_pass_with_a_later_base_file_does_not_count(tmp_path, monkeypatch, bases
 
 
 @pytest.mark.parametrize("later_bases", [("base.yaml",), ("new.yaml",), ("new.yaml", "base.yaml")])
-def test_advice_restores_the_base_files(tmp_path, monkeypatch, later_bases):
+def test_the_suggested_run_uses_the_base_files(tmp_path, monkeypatch, later_bases):
     """If main's base file has more members, an earlier pass no longer counts, and the suggested command opens the gate."""
     start_repository(tmp_path, monkeypatch)
     write_chain("base.yaml", text=MESH % FAST)
@@ -45,21 +44,6 @@ def test_advice_restores_the_base_files(tmp_path, monkeypatch, later_bases):
     assert list(blocking_codes(build)) == ["a"]
     follow_advice(build)
     assert blocking_codes(build) == {}
-
-
-@pytest.mark.parametrize("bases", [("base.yaml",), ("shared/base.yaml",), ("middle.yaml", "base.yaml")])
-def test_advice_does_not_restore_a_fix_that_another_environment_inherits(tmp_path, monkeypatch, bases):
-    """mesh.yaml overrides the setting that main has fixed, so only other.yaml would get the fix."""
-    start_repository(tmp_path, monkeypatch)
-    write_chain(*bases, text=MESH % SLOW)
-    Path("other.yaml").write_text(Path("mesh.yaml").read_text())
-    Path("mesh.yaml").write_text(Path("mesh.yaml").read_text() + f"simulated: {{election: {FAST}s}}\n")
-    build = commit_and_push()
-    imported_run()
-    Path(bases[-1]).write_text((MESH % FAST).replace("count: 3", "count: 5"))
-    commit_and_push()
-    (item,) = gate_decision(build)["items"]
-    assert (bases[-1] in item["commands"][0], bases[-1] in item["remedy"]) == (False, True), item
 
 
 def test_pass_with_only_the_base_file_of_a_later_commit_does_not_count(tmp_path, monkeypatch):

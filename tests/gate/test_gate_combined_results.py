@@ -118,7 +118,7 @@ def test_strict_run_in_another_class_does_not_hide_a_relaxed_cluster():
 
 
 def spread_failure(hours, cluster):
-    return result("fail", hours, cluster, commit="other", runs=(make_run("fail", moment=1, spread=SECOND),))
+    return result("fail", hours, cluster, commit="other", runs=(make_run("fail", moment=1, spread=SECOND, binaries={}),))
 
 
 @pytest.mark.parametrize(
@@ -150,7 +150,7 @@ def test_advice_for_a_failure_and_a_missing_night_names_every_cluster():
     rules = policy(CLUSTERS, more='nightly: {cron: "0 2 * * *", grace: 4h, clusters: [eu, us]}')
     failed, nightly = check(rules, result("fail", 20, "eu")).items
     assert [line.rpartition(" ")[2] for line in failed.commands] == ["cluster=us"]
-    assert "in eu, us" in nightly.sentence
+    assert nightly.code == "nightly-missing"
 
 
 @pytest.mark.parametrize(

@@ -109,8 +109,8 @@ def test_override_in_the_commit_under_test_is_rejected() -> None:
     assert create_override().code == 0
     own = commit_all("code and its own exception")
     run_and_import("two", TOO_STRICT, commit=own)
-    ended = run_gate_check("--overrides-ref", "main", subject=own)
-    assert (ended.code, "rejected (tested-commit)" in ended.out) == (1, True)
+    ended = run_gate_check("--overrides-ref", "main", "--format", "json", subject=own)
+    assert (ended.code, json.loads(ended.out)["overrides"][0]["refusal"]) == (1, "tested-commit")
 
 
 def test_invalid_override_is_not_written(repository: Path) -> None:

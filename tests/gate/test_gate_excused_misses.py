@@ -30,7 +30,6 @@ from virtual_runs import invoke, scenario_file_text, scenario_text
 
 from fake_machine import IDLE, Load
 from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunDetails
@@ -72,7 +71,7 @@ def results(story: str) -> list[PastScenario]:
 
 def decide(some: list[PastScenario], policy: str = POLICY, overrides: str = "") -> Decision:
     file = make_overrides(overrides) if overrides else Overrides()
-    return make_decision(make_history(*some), make_policy(policy), file, Subject(pairs={"commit": "c0ffee"}))
+    return make_decision(make_history(*some), make_policy(policy), file)
 
 
 @pytest.mark.parametrize("story", ["E Q", "EQ", "E B B B", "EBBB", "E B U BB", "Q E q Q", "E e Q q", "U B", "UB", "UUB"])

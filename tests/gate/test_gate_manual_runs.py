@@ -96,16 +96,15 @@ def test_the_advice_uses_the_usual_environment(tmp_path, monkeypatch, runs, advi
     assert ("dev.yaml" in line) == advises_dev
 
 
-@pytest.mark.parametrize(("election", "noted"), [(SLOW, True), (FAST, False)])
-def test_a_pass_with_the_settings_of_another_file_is_noted(tmp_path, monkeypatch, election, noted):
+def test_a_pass_with_the_settings_of_another_file_is_noted(tmp_path, monkeypatch):
     """The operator chose the file, so the pass counts."""
     start_repository(tmp_path, monkeypatch)
     Path("dev.yaml").write_text(MESH % FAST)
-    Path("mesh.yaml").write_text(MESH % election)
+    Path("mesh.yaml").write_text(MESH % SLOW)
     commit_and_push()
     imported_run(*DEV)
     decision = gate_decision()
-    assert (decision["open"], any("--env dev.yaml" in note for note in decision["notes"])) == (True, noted)
+    assert (decision["open"], any("dev.yaml instead of mesh.yaml" in note for note in decision["notes"])) == (True, True)
 
 
 def test_the_advice_follows_a_scenario_file_to_its_new_environment(tmp_path, monkeypatch):

@@ -167,6 +167,7 @@ command: ["${binary.m}"]
 ready: {http: {url: "http://${member.host}:${member.port.client}/"}}
 """
     Path("real.yaml").write_text((MESH % FAST).replace("simulated\n", "process\n").partition("simulated:")[0] + binaries)
+    commit_and_push()
     command("native", "build", "--env", "real.yaml", "--out", "results/built", "--allow-commands")
     ran = command("run", "--env", "real.yaml", "--built", "results/built", "--out", "results/run", "--subject", "commit=HEAD")
     assert ran.code == 2, ran

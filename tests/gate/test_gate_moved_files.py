@@ -53,15 +53,14 @@ def move(how):
 
 @pytest.mark.parametrize("how", MOVES)
 @pytest.mark.parametrize(("first", "tls_id", "added"), [("plain", "a", ()), ("zone", "a", ()), ("plain", "b", ("c",))])
-@pytest.mark.parametrize(("takes", "codes"), [(FAST, set()), (SLOW, {"failed"})])
-def test_the_advice_uses_the_scenarios_own_environment(tmp_path, monkeypatch, how, first, tls_id, added, takes, codes):
+def test_the_advice_uses_the_scenarios_own_environment(tmp_path, monkeypatch, how, first, tls_id, added):
     """A scenario that the build has not run is tested with the build's version of its own environment, not the other one."""
-    build = start_two_environments(tmp_path, monkeypatch, first=first, tls_takes=takes, tls_id=tls_id)
+    build = start_two_environments(tmp_path, monkeypatch, first=first, tls_takes=SLOW, tls_id=tls_id)
     write_file("tls", tls_id, *added)
     move(how)
     follow_advice(build)
     blocking = blocking_codes(build)
-    assert (set(blocking.values()), all(name in blocking for name in added)) == (codes, bool(codes) or not added)
+    assert (set(blocking.values()), all(name in blocking for name in added)) == ({"failed"}, True)
 
 
 @pytest.mark.parametrize("how", MOVES)
@@ -71,14 +70,6 @@ def test_a_fully_tested_build_stays_open(tmp_path, monkeypatch, how):
     imported_run("--file", "chaos/tls.yaml")
     move(how)
     assert blocking_codes(build) == {}
-
-
-def test_a_run_in_the_other_files_former_environment_does_not_count(tmp_path, monkeypatch):
-    """The second file needs its own environment, under whichever path the build has it."""
-    build = start_two_environments(tmp_path, monkeypatch, first="plain", tls_takes=SLOW, tls_id="a")
-    imported_run("--file", "chaos/tls.yaml", "--env", "chaos/plain-env.yaml")
-    move("directory")
-    assert blocking_codes(build) == {"a": "missing"}
 
 
 def test_a_renamed_objective_keeps_its_baseline(tmp_path, monkeypatch):

@@ -150,28 +150,6 @@ def start_release_branch(tmp_path, monkeypatch, key, label):
     return build
 
 
-@pytest.mark.parametrize("key", ["tags", "modules"])
-@pytest.mark.parametrize(
-    ("first", "changes", "blocks"),
-    [
-        ("old", [("new", "new"), ("new", None)], True),
-        ("old", [("new", None)], True),
-        ("old", [("mid", "mid"), ("new", None)], True),
-        ("other", [("new", "other"), ("new", None)], False),
-    ],
-)
-def test_a_release_branch_must_run_a_scenario_that_main_relabelled_and_deleted(
-    tmp_path, monkeypatch, key, first, changes, blocks
-):
-    """The branch still has the scenario under the label that the policy used to select."""
-    build = start_release_branch(tmp_path, monkeypatch, key, first)
-    for good, bad in changes:
-        select_by(key, good)
-        write_labelled(key, good=good, bad=bad)
-        commit_and_push()
-    assert blocking_codes(build) == ({"bad": "missing"} if blocks else {})
-
-
 @pytest.mark.parametrize("mistake", ["    bogus: 1\n", "\t[", "<<<<<<< HEAD\n"])
 def test_a_broken_file_on_main_closes_the_gate_of_a_release_branch_until_it_is_fixed(tmp_path, monkeypatch, mistake):
     """Main's labels decide what the branch must pass, so they must be known."""

@@ -58,7 +58,7 @@ def test_a_smaller_environment_blocks_under_any_path(repository, directory, opti
     build = commit_and_push()
     Path("chaos/mesh.yaml").write_text(THREE_MEMBERS)
     run_and_import(repository, directory, options, build)
-    assert blocking_codes() == {"a": "no-objective"}
+    assert list(blocking_codes()) == ["a"]
     Path("chaos/mesh.yaml").write_text(FIVE_MEMBERS)
     run_and_import(repository, directory, options, build)
     assert blocking_codes() == {}

@@ -45,8 +45,8 @@ def test_time_beyond_the_protected_limit_needs_an_override(
     commit_all("two seconds")
     check = ("gate", "check", "--subject", "commit=c1", "--policy-ref", "main", "--overrides-ref", "main")
     ended = command(*check)
-    assert ended.code == 2, ended.out
-    assert "cluster eu: converge-one-leader, within: 2 s → 9 s" in ended.out
+    assert ended.code == 1, ended.out
+    assert "but the required limit is 2 s" in ended.out
     assert "fix it and test the new build" in ended.out
     create_override()
     commit_all("an override")

@@ -74,6 +74,7 @@ def return_none(*_: object, **__: object) -> None:
 def test_self_test_detects_a_missing_freshness_check(monkeypatch: pytest.MonkeyPatch) -> None:
     """With the freshness check disabled, the self-test reports that the stale and future-dated cases open the gate."""
     monkeypatch.setattr(decision_table, "_check_age_and_count", return_none)
+    monkeypatch.setattr(decision_table, "_check_clock", return_none)
     assert {one.situation for one in run_self_test(make_policy(FULL_POLICY), now=NOW).opened} >= {
         "stale",
         "dated in the future",

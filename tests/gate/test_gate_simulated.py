@@ -5,12 +5,10 @@ from __future__ import annotations
 import pytest
 from gate_builders import COMMIT_POLICY, make_decision, make_history, make_invocation, make_policy, make_result, make_run
 
-from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
-BY_COMMIT = Subject(pairs={"commit": "c0ffee"})
 ACCEPTING_POLICY = COMMIT_POLICY + b"simulated: accepted\n"
 CLASS_POLICY = COMMIT_POLICY.replace(b"]}", b"], environment_class: lab-1}")
 
@@ -36,7 +34,7 @@ def test_simulated_result_is_not_evidence(verdict: VerdictName, rules: bytes) ->
 @pytest.mark.parametrize(("verdict", "code"), [("pass", 0), ("fail", 1)])
 def test_policy_can_accept_simulated_results(verdict: VerdictName, code: int) -> None:
     """With ``simulated: accepted``, the result counts like any other, and the decision says that it is simulated."""
-    decision = make_decision(make_history(simulated_result(verdict)), make_policy(ACCEPTING_POLICY), subject=BY_COMMIT)
+    decision = make_decision(make_history(simulated_result(verdict)), make_policy(ACCEPTING_POLICY))
     assert decision.exit_code == code
     assert "simulated" in decision.sentence
     assert decision.items[0].sentence.endswith("; simulated")
@@ -58,9 +56,7 @@ def test_single_requirement_can_accept_simulated_results(golden) -> None:
         "version: 1\nmatch: commit\nrequirements:\n  - {id: a, scenarios: [leader-killed]}\n"
         "  - {id: b, scenarios: [rehearsed], simulated: accepted}\n"
     )
-    decision = make_decision(
-        make_history(make_result("pass"), simulated_result("pass", scenario="rehearsed")), rules, subject=BY_COMMIT
-    )
+    decision = make_decision(make_history(make_result("pass"), simulated_result("pass", scenario="rehearsed")), rules)
     assert (decision.open, [item.simulated for item in decision.items]) == (True, [False, True])
     assert decision.sentence == golden
 

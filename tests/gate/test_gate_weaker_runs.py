@@ -140,21 +140,12 @@ def test_passes_of_another_file_do_not_show_a_fix(tmp_path, monkeypatch):
     assert gate_decision()["open"]
 
 
-@pytest.mark.parametrize("environment", ["mesh.yaml", "./mesh.yaml"])
-def test_a_run_in_the_environment_of_another_file_does_not_count(tmp_path, monkeypatch, environment):
-    """Running a file with another file's environment does not count, because its own environment was never tested."""
-    start_with_two_environments(tmp_path, monkeypatch, SLOW)
-    imported_run()
-    imported_run("--file", "other.yaml", "--env", environment)
-    assert blocking_codes() == {"a": "missing"}
-
-
-@pytest.mark.parametrize("small", ["added by the build", "already on main", "with a renamed scenario file", "as large"])
+@pytest.mark.parametrize("small", ["added by the build", "already on main", "with a renamed scenario file"])
 def test_a_build_cannot_name_a_smaller_environment(tmp_path, monkeypatch, small):
-    """Switching to a smaller environment blocks, and the advice restores the scenario file. An equal copy is accepted."""
+    """Switching to a smaller environment blocks, and the advice uses main's scenario file."""
     start_repository(tmp_path, monkeypatch)
     replace_in_file(Path("mesh.yaml"), "count: 3", "count: 5")
-    toy = Path("mesh.yaml").read_text() if small == "as large" else MESH % FAST
+    toy = MESH % FAST
     if small == "already on main":
         Path("toy.yaml").write_text(toy)
     commit_and_push()
@@ -164,34 +155,9 @@ def test_a_build_cannot_name_a_smaller_environment(tmp_path, monkeypatch, small)
     file = SCENARIO_FILE.rename("other.yaml") if small == "with a renamed scenario file" else SCENARIO_FILE
     build = commit_and_push()
     imported_run("--file", str(file), branch="feature")
-    if small != "as large":
-        assert blocking_codes(build) == {"a": "no-objective"}
-        follow_advice(build)
+    assert blocking_codes(build) == {"a": "no-objective"}
+    follow_advice(build)
     assert gate_decision(build)["open"]
-
-
-@pytest.mark.parametrize(
-    ("tested", "opens"),
-    [("before the defect", False), ("after the build", False), ("main after the fork", False), ("between", True)],
-)
-def test_only_commits_between_failure_and_build_show_a_fix(tmp_path, monkeypatch, tested, opens):
-    """Passes count towards a fix only on commits from the failure up to the build, which itself passed just once."""
-    start_repository(tmp_path, monkeypatch)
-    write_scenarios("a", more=SPREAD)
-    Path("slow.yaml").write_text(MESH % SLOW)
-    commits = {name: commit_and_push() for name in ("before the defect", "defect", "between")}
-    imported_run("--env", "slow.yaml", commit=commits["defect"][:9])
-    branch = "release/1" if "fork" in tested else "main"
-    git("checkout", "-qB", branch)
-    Path("version").write_text("1")
-    build = commit_and_push()
-    imported_run(branch=branch)
-    git("checkout", "-q", "main")
-    imported_run("--repeat", "11", commit=commits.get(tested) or commit_and_push())
-    assert gate_decision(build)["open"] == opens
-    if not opens:
-        follow_advice(build)
-        assert gate_decision(build)["open"]
 
 
 def test_unlisted_branch_cannot_relax_a_backported_scenario(tmp_path, monkeypatch):

@@ -132,7 +132,8 @@ def plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: str
     first = scenarios[0]
     files = {file: git.checkout.read(first.commit, file) or b""}
     wanted = given or first.environment
-    path = wanted if given or wanted in git.list_files(git.build) else _find_former_path(git, wanted)
+    path, own = git.path_in_build(wanted), {one.environment for one in git.scenarios_at(git.build)} - {""}
+    path = own.pop() if len(own) == 1 and not given and path not in git.list_files(git.build) else path
     description = git.load_environment(git.build, path)
     if required := git.load_environment(first.commit, wanted):
         if description is None:
@@ -146,13 +147,6 @@ def plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: str
         files={name: data for name, data in files.items() if data != git.checkout.read(git.build, name)},
         description=description,
     )
-
-
-def _find_former_path(git: GitScenarios, path: str) -> str:
-    """Return the build's version of an environment file that has moved: its only one, or the only one with that name."""
-    own = {one.environment for one in git.scenarios_at(git.build) if one.environment}
-    found = own if len(own) == 1 else {one for one in own if Path(one).name == Path(path).name}
-    return found.pop() if len(found) == 1 else path
 
 
 def _merge_environment(

@@ -22,7 +22,7 @@ from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.gate.waivers import Waivers
 from meshkit_chaos.history.data_model import PastScenario, RunContext
 from meshkit_chaos.history.rerun_command_line import allowing_commands, format_run_command, subject_options
-from meshkit_chaos.history.timeline import commit_hash_of
+from meshkit_chaos.history.timeline import commit_hash_of, short_branch
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.slo import Duration
@@ -99,7 +99,7 @@ def _load_environment(case: Case, rerun: Rerun) -> EnvironmentDescription | None
     if git is None or defined is None:
         return None
     path = _choose_environment(case, rerun) or defined.environment
-    return git.load_environment(git.build, path) or git.load_environment(defined.commit, path)
+    return git.load_environment(git.build, git.path_in_build(path)) or git.load_environment(defined.commit, path)
 
 
 def _is_running(environment: EnvironmentDescription | None) -> bool:
@@ -115,9 +115,11 @@ def _choose_environment(case: Case, rerun: Rerun) -> str:
             one.environment == usual.environment for one in git.scenarios_at(then) if one.file == usual.file
         )
         path = "" if was_named else _PLACEHOLDER if usual.names_running_environment else usual.environment
-    elif not path and (rerun.slot.place.cluster or (defined and defined.commit and not defined.environment)):
+    if not path and ((rerun.slot.place.cluster and not template) or (defined and defined.commit and not defined.environment)):
         path = _PLACEHOLDER
-    is_in_build = git is None or not git.build or path in git.list_files(git.build) or not git.was_ever_tracked(path)
+    is_in_build = (
+        not (git and git.build) or git.path_in_build(path) in git.list_files(git.build) or not git.was_ever_tracked(path)
+    )
     return path if is_in_build and not (defined and path == defined.environment) else ""
 
 
@@ -130,6 +132,8 @@ def _find_template(case: Case, rerun: Rerun) -> PastScenario | None:
     place, file = rerun.slot.place, rerun.slot.defined.file if rerun.slot.defined else ""
     uncounted = {one.result.invocation for one in case.results if one.standing == "other-class"}
     trail = case.load_trail(place) or [one for one in case.load_trail(place, of_all=True) if one.context.file == file]
+    branches = ("", case.sources.limits.branch, *case.sources.policy.default_branches)
+    trail = [one for one in trail if short_branch(one.subject.get("branch", "")) in branches]
     usable = (one for one in trail if one.invocation not in uncounted and in_required_class(case.requirement, one))
     decided = [one for one in usable if one.verdict in ("pass", "fail") and not one.context.is_experiment]
     return next((one for one in decided if one.subject.get("trigger") == "nightly"), next(iter(decided), None))
@@ -162,7 +166,10 @@ def _choose_options(case: Case, rerun: Rerun, template: PastScenario | None) -> 
     is_nightly = template is not None and template.subject.get("trigger") == "nightly"
     context = RunContext(options=usual.options, directory="." if sources.directory else "")
     # Outside nightly runs, variables were somebody's experiment. Another build's values may name that build's image.
-    variables = usual.variables if is_nightly else {}
+    environment = _load_environment(case, rerun)
+    variables = {
+        key: value for key, value in usual.variables.items() if is_nightly and (not environment or key in environment.vars)
+    }
     is_own = template is not None and sources.subject.tested_by(template)
     context = context.with_variables(variables if is_own else dict.fromkeys(variables, _PLACEHOLDER))
     context = context.with_file(defined.file) if defined else context
@@ -170,7 +177,6 @@ def _choose_options(case: Case, rerun: Rerun, template: PastScenario | None) -> 
     context = context.with_environment(path) if path else context.without_environment()
     if git is None or defined is None or not defined.commit:
         return context if sources.subject.all_digests else structs.replace(context, built_from=usual.built_from)
-    environment = _load_environment(case, rerun)
     builds = environment is not None and any(one.build for one in environment.binaries.values())
     uses = (*scenario_commands([defined.scenario]), *(environment_commands(environment) if environment else ()))
     context = allowing_commands(context) if uses or (builds and can_retest(sources)) else context

@@ -63,7 +63,7 @@ class Branches:
         if not tip:
             is_former_default = branch in DEFAULT_PROTECTED_BRANCHES and not self._policy.reviews(branch)
             return LimitSource(branch=branch, obstacle=None if is_former_default else self._unfetched(branch), **on_trunk)
-        if commit and not self._is_on(commit, tip):
+        if commit and branch not in made_on and not self._is_on(commit, tip):
             return LimitSource(branch=branch, why=f"the build is not on {ref}", obstacle=obstacle, **on_trunk)
         if self._policy.reviews(branch):
             return LimitSource(branch=branch, ref=ref, commit=tip, base=self._merge_base(tip, commit), trunk=self._trunk)
@@ -102,9 +102,10 @@ class Branches:
 
     def _is_on(self, commit: str, tip: str) -> bool:
         """Return whether a branch has a commit, or the commit is a hotfix that left the default branch where it did."""
-        base, fork = self._merge_base(commit, tip), self._fork_point(self._trunk, commit)
-        is_hotfix = fork not in ("", commit) and self._merge_base(fork, tip) == fork
-        return base == commit or (is_hotfix and (base != fork or fork == self._fork_point(self._trunk, tip)))
+        fork = self._fork_point(self._trunk, commit)
+        return self._merge_base(commit, tip) == commit or (
+            fork not in ("", commit) and fork == self._fork_point(self._trunk, tip)
+        )
 
     def _fork_point(self, tip: str, commit: str) -> str:
         """Return the newest ancestor of a commit that was once the tip of a branch.

@@ -119,7 +119,9 @@ class Classifier:
 
     def hold_to_requirement(self, stored: PastScenario) -> Classified:
         """Judge a result of any build by the required environment class, objectives, limits and tolerance."""
-        defined = next((one for one in self.variants if one.file == stored.context.file), None)
+        git = self.sources.git
+        names = ((one, (one.file, git.path_in_build(one.file) if git else "")) for one in self.variants)
+        defined = next((one for one, paths in names if stored.context.file in paths), None)
         defined = defined or min(self.variants, key=lambda one: len(self._compare(stored, one)), default=None)
         place = self.sources.place_of(stored, defined)
         if why := self._explain_other_class(stored, defined, place):

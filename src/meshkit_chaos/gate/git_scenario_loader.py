@@ -101,6 +101,16 @@ class GitScenarios:
             ]
         return found
 
+    def path_in_build(self, path: str) -> str:
+        """Return the path that one of the required test's files had in the build, if git shows that it has moved."""
+        return path if path in self.list_files(self.build) else self._moved.get(path, path)
+
+    @cached_property
+    def _moved(self) -> dict[str, str]:
+        options = ("diff", "--name-status", "--find-renames", "--diff-filter=R", "-z", self.build, self.source.trunk)
+        words = git_output(self.checkout.root, *options, "--", *_SUFFIXES).split("\0") if self.build else []
+        return dict(zip(words[2::3], words[1::3], strict=False))
+
     def is_foreign(self, result: PastScenario) -> bool:
         """Return whether a result ran from another project's scenario file."""
         return self._is_in_other_project(result.context.file)
@@ -147,7 +157,7 @@ class GitScenarios:
                 yield Obstacle(
                     f"{', '.join(invalid)} of commit {commit[:12]} cannot be loaded, so the required scenarios are not known",
                     f"fix what `{shlex.join(['meshkit-chaos', 'lint', *invalid])}` reports, or list only your scenario files "
-                    "in the policy's `files`",
+                    f"in the policy's `files`{f'; {source.why}' * bool(source.why)}",
                 )
         for pattern in self._policy.files:
             # Generated files and submodules are on disk, but not in git.
@@ -169,10 +179,10 @@ class GitScenarios:
         """Return the files that the policy lists. Its paths are today's, so a file that no longer exists there counts too."""
         current, patterns = self.list_files(self.source.trunk), self._policy.files
         ids = {
-            one.id
+            name
             for path, file in self.load_files(self.source.trunk).items()
             if file and _matches_any(path, patterns)
-            for one in file.scenarios
+            for name in (*(one.id for one in file.scenarios), *file.was.values())
         }
         return {
             path: file
@@ -201,7 +211,8 @@ class GitScenarios:
         return {name.removeprefix(f"{commit}:") for name in found.split("\0") if name}
 
     def _is_in_other_project(self, path: str) -> bool:
-        return nearest_project(path, self._projects) not in (None, self._home) and not _matches_any(path, self._policy.files)
+        is_elsewhere = self._home is not None and nearest_project(path, self._projects) not in (None, self._home)
+        return is_elsewhere and not _matches_any(path, self._policy.files)
 
     def _was_ever_tracked(self, path: str) -> bool:
         return bool(git_output(self.checkout.root, "log", "-1", "--all", "--format=%H", "--", f":(literal){path}"))
