@@ -13,10 +13,10 @@ from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import load_latest_results
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.side_runs import unknown_ancestry
 from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.history.timeline import unknown_ancestry
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 COMMITS = ("900d", "bad", "c0ffee")

@@ -80,6 +80,7 @@ PURE_MODULES = {
     "notify/message_content.py",
     "notify/message_part_builders.py",
     "notify/failure_messages.py",
+    "notify/failure_commands.py",
     "notify/gate_messages.py",
     "notify/nightly_and_environment_messages.py",
     "notify/route_matching.py",

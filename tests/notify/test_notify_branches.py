@@ -9,9 +9,9 @@ from msgspec import json, structs
 from notification_simulator import DAY, START, NotifySimulator, ScenarioSpec, make_past_scenario, make_routing, occasions
 
 from meshkit_chaos.history.data_model import RunContext
+from meshkit_chaos.history.timeline import is_same_build
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.notify.delivery_types import NotifyAction
-from meshkit_chaos.notify.recurring_failure_history import is_same_build
 
 NIGHTLY = "nightly: {trigger: nightly}"
 FAILS = ScenarioSpec("leader-killed", "fail")

@@ -1,14 +1,13 @@
 """Finds the inputs for a bisect search in the history: the good and bad commits, and the injection points.
 
-The range matches the suspects on the scenario's page. It is the range of a lasting change, or else runs from the last pass to
-the next failure. Where runs were not made in the order of the commits, git's ancestry corrects it.
+The range runs from the last good to the first bad commit. If a lasting change explains the failure, the range is that of the
+change, as the suspects on the scenario's page are.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
-from operator import itemgetter
 from typing import Final
 
 from msgspec import Struct, structs
@@ -17,10 +16,9 @@ from meshkit_chaos.bisect.commit_run_results import InjectionPoint
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_single_fanout, restrict_to_cluster
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
-from meshkit_chaos.history.timeline import MIN_HASH_LENGTH
+from meshkit_chaos.history.timeline import MIN_HASH_LENGTH, branch_of, find_streak, in_commit_order, precedes
 from meshkit_chaos.trends.lasting_change_summaries import find_lasting_changes, runs_oldest_first
-from meshkit_chaos.trends.results_by_branch import branch_of
-from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS, find_explaining_change, find_failure_streak
+from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS, find_explaining_change
 
 AncestorLookup = Callable[[str], Sequence[str]]
 """A function that returns the hashes of a commit and its ancestors, nearest first, or nothing if git does not know it."""
@@ -91,11 +89,12 @@ def _analyze_failure(results: Sequence[PastScenario], list_ancestors: AncestorLo
     if failed is None:
         return None
     failed = _prefer_checked_out_failure(failed, results, list_ancestors)
-    on_branch = [one for one in results if branch_of(one.subject) == branch_of(failed.subject)]
+    on_branch = [one for one in results if branch_of(one) == branch_of(failed)]
     unresolved = _find_unresolved_failure(on_branch, list_ancestors)
     failed = unresolved or failed
-    good, bad = _find_range_in_ancestry(failed, on_branch, results, list_ancestors) or _find_good_and_bad(failed, on_branch)
-    runs = [run for one in on_branch[: on_branch.index(bad) + 1] for run in one.runs if run.verdict == "fail"][::-1]
+    good, bad = _find_range(failed, results, list_ancestors)
+    since = [*(one for one in on_branch if one.at > bad.at), bad]
+    runs = [run for one in since for run in one.runs if run.verdict == "fail"][::-1]
     missed = Counter(one.name for run in bad.runs for one in run.objectives if one.verdict == "fail" and not one.informational)
     return RecordedFailure(
         failed=failed,
@@ -118,8 +117,8 @@ def _prefer_checked_out_failure(
     """Return the newest failure, unless the checkout contains a later commit whose failure on another branch is unresolved."""
     places = _place_among_ancestors(results, "HEAD", list_ancestors)
     failures = (one for one in results if one.verdict == "fail" and one.subject["commit"] in places)
-    for branch in dict.fromkeys(branch_of(one.subject) for one in failures):
-        found = _find_unresolved_failure([one for one in results if branch_of(one.subject) == branch], list_ancestors)
+    for branch in dict.fromkeys(branch_of(one) for one in failures):
+        found = _find_unresolved_failure([one for one in results if branch_of(one) == branch], list_ancestors)
         if found and found.subject["commit"] in places and _is_older(newest, found.subject["commit"], list_ancestors):
             newest = found
     return newest
@@ -163,42 +162,22 @@ def _place_among_ancestors(results: Sequence[PastScenario], of: str, list_ancest
     return {commit[:length]: place for place, commit in ancestors for length in lengths if commit[:length] in labels}
 
 
-def _find_range_in_ancestry(
-    failed: PastScenario, on_branch: Sequence[PastScenario], results: Sequence[PastScenario], list_ancestors: AncestorLookup
-) -> tuple[PastScenario, PastScenario] | None:
-    """Return a good and a bad result whose commits lead to the failed one in that order, or None if git shows none.
+def _find_range(
+    failed: PastScenario, results: Sequence[PastScenario], list_ancestors: AncestorLookup
+) -> tuple[PastScenario | None, PastScenario]:
+    """Return the last good result, if there is one, and the first bad one."""
 
-    Without an earlier pass on the branch, the good result is the nearest ancestor's, from any branch and any time.
-    """
-    places = _place_among_ancestors(results, failed.subject["commit"], list_ancestors)
-    if failed.subject["commit"] not in places:
-        return None
-    line = sorted((one for one in on_branch if one.subject["commit"] in places), key=lambda one: places[one.subject["commit"]])
-    good, bad = _find_good_and_bad(failed, line)
-    if good is None:
-        placed = [(places[one.subject["commit"]], one) for one in results if one.subject["commit"] in places]
-        failing = {place for place, one in placed if one.verdict == "fail"}
-        good = next((one for place, one in sorted(placed, key=itemgetter(0)) if place not in failing), None)
-    if good is None:
-        return None
-    return good, bad if _place_among_ancestors([good], bad.subject["commit"], list_ancestors) else failed
+    def is_ancestor(commit: str, other: str) -> bool:
+        return any(one.startswith(commit) for one in list_ancestors(other)[1:])
 
-
-def _find_good_and_bad(failed: PastScenario, results: Sequence[PastScenario]) -> tuple[PastScenario | None, PastScenario]:
-    """Return the last result before a scenario started to fail and the first failed one, as the ends of a bisect range.
-
-    The good result is None if there is none.
-    """
-    bad, good, _ = find_failure_streak(failed, results)
-    change = find_explaining_change(find_lasting_changes(runs_oldest_first(results)).shifts, failed)
+    line = [one for one in results if branch_of(one) == branch_of(failed) and not precedes(failed, one, is_ancestor)]
+    line = in_commit_order(line, is_ancestor)
+    change = find_explaining_change(find_lasting_changes(runs_oldest_first(line)).shifts, failed)
     if change is not None:
-        invocations = [one.invocation for one in results]
+        # A rare failure has lucky passes after its cause. Times may change before the first failure, but a search needs one.
+        invocations = [one.invocation for one in line]
         before, after = map(invocations.index, change.between)
-        # Times may change before the first failure, but a search needs a build that fails.
-        good, bad = results[before], next((one for one in results[after::-1] if one.verdict == "fail"), failed)
-    if good is None:
-        return None, bad
-    # A commit that passed in one nightly run and failed in another is not good.
-    failing = {one.subject["commit"] for one in results if one.verdict == "fail"}
-    older = results[max(results.index(good), results.index(bad)) :]
-    return next((one for one in older if one.subject["commit"] not in failing), None), bad
+        failed = next((one for one in line[after::-1] if one.verdict == "fail"), failed)
+        results = [one for one in results if one.verdict == "fail" or one.invocation not in invocations[:before]]
+    streak = find_streak(failed, results, is_ancestor)
+    return streak.last_good, streak.first_bad

@@ -33,7 +33,7 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.slo import Ratio
 
-_NO_GOOD_HINT: Final = "pass one with --good, or pass a history of runs with --history"
+_NO_GOOD_HINT: Final = "pass one with --good, or run `meshkit-chaos history pull` to fetch the shared history of runs"
 _EXIT_UNFINISHED: Final = 2
 
 

@@ -73,7 +73,7 @@ def preview_command(
         folders = [_evaluate_results_directory(Path(one)) for one in results if Path(one).is_dir()]
         known = [resolve_invocation(opened, one) for one in results if not Path(one).is_dir()]
         decided, threads = preview_notifications(
-            opened, folders, known, build_results_trigger(routes_file.routing, use_project_file=True), later
+            opened, folders, known, build_results_trigger(routes_file.routing, use_project_file=True, decisions=made), later
         )
         answers = _explain_routing(opened, folders, known, routes_file.routing) if explain else ()
     shown = _render_messages(routes_file, decided.new, threads)

@@ -24,7 +24,6 @@ from meshkit_chaos.dashboard.shared.dirty_environment_warnings import (
 )
 from meshkit_chaos.dashboard.shared.night_columns import NightColumn, build_night_columns
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
-from meshkit_chaos.dashboard.shared.side_runs import AncestryCheck, in_commit_order, unknown_ancestry
 from meshkit_chaos.dashboard.shared.template_renderer import render_template
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog, verify_log
@@ -38,6 +37,7 @@ from meshkit_chaos.gate.stored_decisions import merge_stored_decisions
 from meshkit_chaos.history.data_model import HistoryReader, OverviewReader, PastInvocation
 from meshkit_chaos.history.member_log_archives import LogArchive
 from meshkit_chaos.history.scenario_renames import without_renames
+from meshkit_chaos.history.timeline import AncestryCheck, in_commit_order, unknown_ancestry
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.trends.display_formats import format_minute

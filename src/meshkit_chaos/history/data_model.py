@@ -333,6 +333,9 @@ class ResultCell(Struct, frozen=True, kw_only=True, gc=False):
     is_experiment: bool = False
     is_loss: bool = False
     """Whether the time is a period of lost writes."""
+    system: FileList = {}
+    tree: str = ""
+    """``system`` and ``tree`` are those of the result's ``RunContext``."""
     runs: int = 0
     window: int = 0
     slowest: str = ""

@@ -23,6 +23,8 @@ def summarise_as_cell(result: PastScenario) -> ResultCell:
         simulated=result.simulated,
         watched=result.watched,
         is_experiment=result.context.is_experiment,
+        system=result.context.system,
+        tree=result.context.tree,
         runs=len(result.runs),
         window=max(distinct_windows([result]), default=0),
         is_loss=slowest is not None and (slowest.resolution, slowest.lo) == (0, slowest.hi),

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 import sqlalchemy as sa
+from msgspec import structs
 from sqlalchemy.engine import Connection
 
 from meshkit_chaos.history import schema_compatibility_checks
@@ -24,6 +25,7 @@ from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET
 from meshkit_chaos.history.overview_table_cells import slowness_key
 from meshkit_chaos.history.row_mapping import invocation_from_row
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.tested_files.lists import FileList
 
 _SIMULATED: Final = runs.c.binaries.like(SIMULATED_BINARIES)
 _BATCH_SIZE: Final = 500
@@ -121,7 +123,7 @@ def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterat
     simulated = {result for result, was, _ in ran if was}
     watched = _observation_only_results(connection, counted.keys() - {result for result, _, has_fault in ran if has_fault})
     windows = _widest_windows(connection, invocation_ids, counted)
-    experiments = _find_experiments(connection, invocation_ids)
+    recorded = _load_contexts(connection, invocation_ids)
     slowest: dict[int, Any] = {}
     timed = (
         sa.select(
@@ -145,7 +147,7 @@ def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterat
         sa.select(*(results.c[name] for name in _CELL_COLUMNS)).where(selected)
     ):
         invocation, scenario, at, verdict, environment, environment_class = shown
-        time = slowest.get(result)
+        time, context = slowest.get(result), recorded.get((invocation, scenario)) or RunContext()
         yield ResultCell(
             invocation=invocation,
             scenario=scenario,
@@ -157,7 +159,9 @@ def _load_cells(connection: Connection, invocation_ids: Sequence[str]) -> Iterat
             counts=not invalidated,
             simulated=result in simulated,
             watched=result in watched,
-            is_experiment=(invocation, scenario) in experiments,
+            is_experiment=context.is_experiment,
+            system=context.system,
+            tree=context.tree,
             runs=counted[result],
             window=windows.get(result, 0),
             is_loss=time is not None and (time.resolution, time.lo) == (0, time.hi),
@@ -181,12 +185,18 @@ def _observation_only_results(connection: Connection, without_fault: AbstractSet
     return frozenset(without_fault - timed)
 
 
-def _find_experiments(connection: Connection, invocation_ids: Sequence[str]) -> set[tuple[str, str]]:
-    """Return the invocation and scenario of each result that is a developer's experiment."""
+def _load_contexts(connection: Connection, invocation_ids: Sequence[str]) -> dict[tuple[str, str], RunContext]:
+    """Return the context of each result, by invocation and scenario."""
     if not schema_compatibility_checks.is_readable(connection, "contexts"):
-        return set()
-    rows = connection.execute(sa.select(contexts).where(contexts.c.invocation.in_(invocation_ids)))
-    return {(row.invocation, row.scenario) for row in rows if _CONTEXT.decode(row.context).is_experiment}
+        return {}
+    found: dict[tuple[str, str], RunContext] = {}
+    systems: dict[tuple[str, ...], FileList] = {}
+    for row in connection.execute(sa.select(contexts).where(contexts.c.invocation.in_(invocation_ids))):
+        context = _CONTEXT.decode(row.context)
+        # A server caches many cells, and those of one invocation have the same system.
+        context = structs.replace(context, system=systems.setdefault(tuple(context.system.values()), context.system))
+        found[row.invocation, row.scenario] = context
+    return found
 
 
 def _widest_windows(connection: Connection, invocation_ids: Sequence[str], run_counts: Mapping[int, int]) -> dict[int, int]:

@@ -13,12 +13,11 @@ from fnmatch import fnmatchcase
 from typing import Final
 
 from meshkit_chaos.gate.policy_data_model import DEFAULT_PROTECTED_BRANCHES
-from meshkit_chaos.history.timeline import short_branch
+from meshkit_chaos.history.timeline import TRUNK_NAMES, short_branch
 from meshkit_chaos.notify.message_threads import Thread
 
 OTHER_BRANCHES: Final = "*"
 """The placeholder for all branches that are reported together. Git allows no branch of this name."""
-_DEFAULT_BRANCH_NAMES: Final = frozenset({"main", "master", "trunk"})
 
 
 def is_default_branch(branch: str, nightly: Mapping[str, str]) -> bool:
@@ -27,7 +26,7 @@ def is_default_branch(branch: str, nightly: Mapping[str, str]) -> bool:
     An empty name always is. Otherwise the default branch is the one named in ``nightly`` (the labels that identify nightly
     runs) or, if that names none, main, master or trunk.
     """
-    names = {short_branch(nightly["branch"])} if "branch" in nightly else _DEFAULT_BRANCH_NAMES
+    names = (short_branch(nightly["branch"]),) if "branch" in nightly else TRUNK_NAMES
     return short_branch(branch) in names or not branch
 
 

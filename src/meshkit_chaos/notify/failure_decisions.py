@@ -8,7 +8,6 @@ summary.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
@@ -25,6 +24,7 @@ from meshkit_chaos.notify.failure_branch_grouping import (
     is_default_branch,
     is_thread_on_branch,
 )
+from meshkit_chaos.notify.failure_commands import FreshClone
 from meshkit_chaos.notify.failure_grouping import Storm, belongs_to_storm, group_into_storms
 from meshkit_chaos.notify.failure_messages import (
     CauseDetails,
@@ -69,6 +69,7 @@ class ChannelContext:
     past: CauseHistory
     occurrences: tuple[Occurrence, ...]
     now: int
+    clone: FreshClone
 
     @property
     def invocation(self) -> str:
@@ -165,8 +166,7 @@ def decide_causes(context: ChannelContext) -> Iterator[NotifyAction]:
         else:
             yield from _decide_still_failing(context, thread, ongoing[key])
     routed = [occurrence for occurrence in fresh if context.reason("first-failure", [occurrence])]
-    sizes = Counter(one.environment_class for one in context.past.results)
-    storms, alone = group_into_storms(routed, storm_at=context.routing.rules.storm_at, totals=sizes)
+    storms, alone = group_into_storms(routed, storm_at=context.routing.rules.storm_at)
     for storm in (*storms, *(Storm(one.cause, (one,)) for one in alone)):
         yield from _decide_first_failure(context, storm)
     for key in sorted((context.branch_threads | context.on(OTHER_BRANCHES)).keys() - ongoing.keys() - joining.keys()):
@@ -441,7 +441,14 @@ def _build_details(
     ``occurrences``: its failures in this invocation. ``members``: the failure causes that the thread reported earlier.
     """
     return CauseDetails(
-        routing=context.routing, past=context.past, cause=cause, key=thread.key, occurrences=tuple(occurrences), members=members
+        routing=context.routing,
+        past=context.past,
+        cause=cause,
+        key=thread.key,
+        occurrences=tuple(occurrences),
+        members=members,
+        clone=context.clone,
+        is_ticket=context.is_tracker,
     )
 
 

@@ -9,13 +9,13 @@ from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.notify.failure_branch_grouping import format_branch_suffix
+from meshkit_chaos.notify.failure_commands import FreshClone, build_repro_command, list_ticket_commands
 from meshkit_chaos.notify.failure_signature import KIND_LABELS, UNPROVEN_KINDS, Cause
 from meshkit_chaos.notify.message_content import Message, Point, Section, Tone
 from meshkit_chaos.notify.message_part_builders import (
     abbreviate_commit,
     build_facts,
     build_links,
-    build_repro_command,
     build_trend,
     clearest_run,
     clip_line,
@@ -53,6 +53,8 @@ class CauseDetails:
     key: str
     occurrences: tuple[Occurrence, ...]
     members: tuple[Cause, ...] = ()
+    clone: FreshClone
+    is_ticket: bool
 
     @property
     def worst(self) -> Occurrence:
@@ -256,7 +258,7 @@ def format_cause_name(cause: Cause, members: Sequence[Cause]) -> str:
     if not cause.storm:
         return ", ".join(part for part in (cause.scenario, cause.objective) if part) or cause.words
     count = len({one.scenario for one in members if one.scenario})
-    return f"{format_count(count, 'scenario')}, one cause: {cause.shared}"
+    return f"{format_count(count, 'scenario')}, {cause.shared}"
 
 
 def _format_title(details: CauseDetails) -> str:
@@ -288,8 +290,12 @@ def _as_sentence(text: str) -> str:
 def _build_failure_message(details: CauseDetails, *, title: str, lead: str, mention: bool) -> Message:
     """Build a failure message with its facts, trend, reproduction command and links, optionally mentioning the owners."""
     occurrence, onset = details.worst, details.since
-    result, past = occurrence.result, details.past
-    restores = past.find_restores(result, past.invocation.file_digest) if past.find_restores else ()
+    result = occurrence.result
+    commands = (
+        list_ticket_commands(result, occurrence.cause, onset, details.clone)
+        if details.is_ticket
+        else [build_repro_command(result, occurrence.cause, details.clone)]
+    )
     return Message(
         title=clip_line(title, 200),
         lead=clip_line(lead, 600),
@@ -310,7 +316,7 @@ def _build_failure_message(details: CauseDetails, *, title: str, lead: str, ment
         ),
         sections=_build_sections(details),
         trend=build_trend(details.past.before(occurrence.cause), occurrence.cause),
-        command=" && ".join((*restores, build_repro_command(result, occurrence.cause))),
+        command="\n".join(commands),
         links=build_links(details.routing.links, result=result, onset=onset),
         cause=details.key,
         mention=list_owners(one.result for one in details.occurrences) if mention else (),

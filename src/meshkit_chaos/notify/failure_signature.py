@@ -50,7 +50,7 @@ KIND_LABELS: Final[dict[CauseKind, str]] = {
 class Cause(Struct, frozen=True, kw_only=True):
     """The signature of a recurring failure: its kind, environment class, scenario and objective.
 
-    ``shared``: what a group of causes that are reported as one have in common, such as ``module leadership``. For a dirty
+    ``shared``: what a group of causes that are reported as one have in common, such as ``indicator one-leader``. For a dirty
     environment it names the cluster, because each cluster is recovered separately.
     """
 

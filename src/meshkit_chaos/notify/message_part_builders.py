@@ -12,7 +12,6 @@ from typing import Final
 from meshkit_chaos.campaign.ci_run_url import artifacts_url
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
-from meshkit_chaos.history.rerun_command_line import format_run_command
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.message_content import Fact, Link, Tone, Trend
@@ -20,7 +19,6 @@ from meshkit_chaos.notify.recurring_failure_history import FailureOnset
 from meshkit_chaos.notify.routing_config_model import LinkTemplates
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings
-from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
 
 TREND_LENGTH: Final = 14
@@ -66,9 +64,7 @@ def describe_result(result: PastScenario | None, *, relative_to: PastScenario | 
 
 def describe_last_good(onset: FailureOnset, *, relative_to: PastScenario) -> str:
     """Describe the last good result before a failure, or state that none is known."""
-    return (
-        describe_result(onset.last_good, relative_to=relative_to) or f"none in the last {format_count(onset.total, 'result')}"
-    )
+    return describe_result(onset.last_good, relative_to=relative_to) or f"none before {format_count(onset.total, 'bad result')}"
 
 
 def fill_url_template(template: str, **fields: str) -> str:
@@ -123,16 +119,6 @@ def describe_failure(result: PastScenario, cause: Cause) -> str:
     """Return the one-line explanation of a failure, as stored in the scenario result in which it occurred."""
     missed = find_objective(clearest_run(result, cause), cause)
     return clip_line(missed.sentence if missed is not None and missed.sentence else result.sentence)
-
-
-def build_repro_command(result: PastScenario, cause: Cause) -> str:
-    """Return the command that reproduces a failure, with the same scenario, environment, seed and injection offset."""
-    options = []
-    if (run := clearest_run(result, cause)) is not None:
-        options += ["--seed", str(run.seed)]
-        options += ["--repeat", "1"] if len(result.runs) > 1 else []  # the scenario's `repeats` may tolerate one failed run
-        options += ["--moment", str(Duration(run.moment))] if run.moment is not None else []
-    return format_run_command(one_line(result.scenario), result.context.redeployed or result.context, options)
 
 
 def ci_links(url: str) -> tuple[Link, ...]:

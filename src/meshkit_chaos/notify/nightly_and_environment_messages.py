@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from meshkit_chaos.clock import format_utc_minute
+from meshkit_chaos.gate.decision_data_model import BLOCKED, Decision
 from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
@@ -39,7 +40,7 @@ class NightResults:
     """All invocations of one nightly run on one branch, oldest first, with their results.
 
     ``day`` is the ISO date of the morning on which the night ends. ``earlier``: results of the previous nightly run,
-    whose jobs are expected again.
+    whose jobs are expected again. ``decision``: the gate's decision on the tested commit, if it is known.
     """
 
     day: str
@@ -47,6 +48,7 @@ class NightResults:
     results: tuple[PastScenario, ...]
     jobs: ProjectJobs = NO_JOBS
     earlier: tuple[PastScenario, ...] = ()
+    decision: Decision | None = None
 
     @cached_property
     def valid_results(self) -> tuple[PastScenario, ...]:
@@ -130,6 +132,11 @@ def build_summary_message(
     lead = ", ".join(f"{count} {VERDICT_LABELS[verdict].lower()}" for verdict, count in tally) or newest.sentence
     if night.verdicts and night.verdict != "pass" and not bad:
         lead = f"{lead}; {'; '.join(dict.fromkeys(one.sentence for one in night.invocations if one.verdict != 'pass'))}"
+    if (decision := night.decision) is not None:
+        title = f"{title}; the gate is {'open' if decision.open else 'closed'}"
+    if decision is not None and not decision.open:
+        lead = f"{lead}. {decision.sentence.rstrip('.')}"
+        tone = "bad" if decision.exit_code == BLOCKED or tone == "bad" else "unsure"
     return Message(
         title=clip_line(f"{routing.project}, nightly run of {night.day}{branch_suffix}: {title}", 200),
         lead=clip_line(f"{lead}.", 600),

@@ -6,7 +6,7 @@ the history.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import filterfalse, takewhile
 from typing import Final
@@ -16,7 +16,17 @@ from msgspec import structs
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_throwaway_cluster
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
-from meshkit_chaos.history.timeline import is_same_commit, short_branch
+from meshkit_chaos.history.timeline import (
+    AncestryCheck,
+    branch_of,
+    find_previous,
+    find_streak,
+    is_same_build,
+    precedes,
+    short_branch,
+    unknown_ancestry,
+    without_older_builds,
+)
 from meshkit_chaos.notify.failure_branch_grouping import OTHER_BRANCHES, is_default_branch, is_release_branch, tracked_branch
 from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause, CauseKind
 from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
@@ -29,11 +39,6 @@ TOTAL_RESULT_LIMIT: Final = 60
 INACTIVE_AFTER: Final = Duration.parse("7d")
 """The time without a run after which a pull request counts as merged or abandoned, and a cluster as retired."""
 _HALF_A_DAY_NS: Final = 12 * 3600 * 10**9
-
-AncestryCheck = Callable[[str, str], bool]
-"""A check of whether the first commit is known to be a proper ancestor of the second."""
-RestoreLookup = Callable[[PastScenario, str], Sequence[str]]
-"""A lookup of the commands that give a checkout of a result's commit the scenario file with this digest."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +68,8 @@ class CauseHistory:
     environment class, newest first. ``kept``: the branches that have nightly runs. ``renames``: the current id for each former
     scenario id; results are stored under the current id. ``cluster``: the cluster that the results come from; empty if they
     come from all clusters. ``same_commit``: the failures of the invocation's commit on its branch, in any cluster.
-    ``is_ancestor`` orders commits, and ``find_restores`` finds scenario files, if git is available. ``environment``: where the
-    invocation ran. If that is one of several environments in ``jobs``, all results come from there.
+    ``is_ancestor`` orders commits. ``environment``: where the invocation ran. If that is one of several environments in
+    ``jobs``, all results come from there.
     """
 
     invocation: PastInvocation
@@ -76,8 +81,7 @@ class CauseHistory:
     every: dict[tuple[str, str], tuple[PastScenario, ...]]
     cluster: str = ""
     same_commit: tuple[PastScenario, ...] = ()
-    is_ancestor: AncestryCheck | None = None
-    find_restores: RestoreLookup | None = None
+    is_ancestor: AncestryCheck = unknown_ancestry
     jobs: ProjectJobs = NO_JOBS
     environment: str = ""
 
@@ -90,11 +94,6 @@ class CauseHistory:
     def environment_suffix(self) -> str:
         """The environment as a title names it, or "" if that is not needed."""
         return f" in {self.environment}" if self.scope else ""
-
-    def precedes(self, result: PastScenario, other: PastScenario) -> bool:
-        """Return whether git shows that a result tested an ancestor of the commit that another one tested."""
-        commits = (result.subject.get("commit", ""), other.subject.get("commit", ""))
-        return self.is_ancestor is not None and self.is_ancestor(*commits)
 
     @property
     def branch(self) -> str:
@@ -116,7 +115,7 @@ class CauseHistory:
         return (self.line if branch_only else self.every).get((cause.scenario, cause.environment_class), ())
 
     def before(self, cause: Cause) -> tuple[PastScenario, ...]:
-        """Return the results of a failing scenario in which to look for the start of the failure, newest first.
+        """Return the results of a failing scenario that its trend shows, newest first.
 
         These are normally the results on this invocation's branch. For a new branch, they are earlier nightly results, or any
         earlier results if no labels identify nightly runs.
@@ -134,7 +133,7 @@ def load_cause_history(
     history: HistoryReader,
     *,
     nightly: dict[str, str],
-    is_ancestor: AncestryCheck | None = None,
+    is_ancestor: AncestryCheck = unknown_ancestry,
     jobs: ProjectJobs = NO_JOBS,
     reported: Iterable[str] = (),
 ) -> CauseHistory:
@@ -166,7 +165,7 @@ def load_active_causes(
     wider = _query_history(
         past.invocation, past.results, history, nightly=past.nightly, jobs=past.jobs, renames=past.renames, others=absent
     )
-    past = replace(wider, is_ancestor=past.is_ancestor, find_restores=past.find_restores)
+    past = replace(wider, is_ancestor=past.is_ancestor)
     since = past.invocation.at - INACTIVE_AFTER.ns
     retired = {one for one in causes if (results := past.evidence(one, branch)) and results[0].at < since}
     return past, tuple(one for one in causes if one not in retired)
@@ -295,11 +294,6 @@ def has_labels(record: PastScenario | PastInvocation, labels: dict[str, str]) ->
     )
 
 
-def branch_of(result: PastScenario | PastInvocation) -> str:
-    """Return the git branch that a result or invocation tested, or "" if it is unknown."""
-    return short_branch(result.subject.get("branch", ""))
-
-
 def _group_by_scenario(
     stored: Iterable[PastScenario], invocation: PastInvocation, current: Sequence[PastScenario]
 ) -> dict[tuple[str, str], tuple[PastScenario, ...]]:
@@ -350,7 +344,7 @@ def find_occurrences(past: CauseHistory) -> tuple[Occurrence, ...]:
     for result in sorted(past.results, key=lambda one: one.scenario):
         for cause in causes_of(result):
             series = _filter_same_file(past.results_for(cause), result)
-            may_fix = [one for one in series if not past.precedes(one, result)]
+            may_fix = [one for one in series if not precedes(one, result, past.is_ancestor)]
             if any(clears_cause(one, cause) for one in may_fix if _is_newer(one, result) and not _is_retry(one, result)):
                 continue
             if _is_already_fixed(
@@ -363,7 +357,7 @@ def find_occurrences(past: CauseHistory) -> tuple[Occurrence, ...]:
 
 def _is_retry(later: PastScenario, result: PastScenario) -> bool:
     """Return whether a later result only ran a failed build again in the same night, which fixes nothing."""
-    return result.verdict == "fail" and later.at - result.at < _HALF_A_DAY_NS and is_same_build(later, result)
+    return result.verdict == "fail" and later.at - result.at < _HALF_A_DAY_NS and _is_rerun(later, result)
 
 
 def _is_already_fixed(series: Sequence[PastScenario], result: PastScenario, cause: Cause) -> bool:
@@ -454,11 +448,11 @@ def _count_clean_streak_of(past: CauseHistory, cause: Cause, branch: str, failed
     if strict:  # a passing release branch may lack the faulty change
         nights = [one for one in nights if not is_release_branch(branch_of(one), past.nightly)]
         nights = [one for one in nights if is_default_branch(branch_of(one), past.nightly)] or nights
-    counting = _without_older_builds(
-        past, nights if nights or strict else results, last if branch != OTHER_BRANCHES else None, results
-    )
+    counting = nights if nights or strict else results
     if last is None:
         counting = [one for one in counting if one.at > failed_at]
+    elif branch != OTHER_BRANCHES:
+        counting = without_older_builds(counting, last, results, past.is_ancestor)
     showing = {
         _scenario_file(one): one for one in results if has_cause(one, cause) and one.at > past.invocation.at - INACTIVE_AFTER.ns
     }
@@ -514,24 +508,6 @@ def _is_tag_build(record: PastScenario | PastInvocation) -> bool:
     return "tag" in record.subject and not record.subject.get("branch")
 
 
-def _without_older_builds(
-    past: CauseHistory, results: Sequence[PastScenario], failure: PastScenario | None, all_results: Sequence[PastScenario]
-) -> Sequence[PastScenario]:
-    """Remove later results of commits that are older than the failing one. A bisection tests them, and they have no fix.
-
-    If git does not show the order of two commits, the one that was tested first counts as older.
-    """
-    if failure is None or not (commit := failure.subject.get("commit")):
-        return results
-    first = min(one.at for one in all_results if one.subject.get("commit") == commit)
-    tested_before = {one.subject.get("commit") for one in all_results if one.at < first} - {None}
-
-    def is_older(one: PastScenario) -> bool:
-        return past.precedes(one, failure) or (one.subject.get("commit") in tested_before and not past.precedes(failure, one))
-
-    return [one for one in results if not (_is_newer(one, failure) and is_older(one))]
-
-
 def _without_older_builds_by_branch(
     past: CauseHistory, results: Sequence[PastScenario], cause: Cause
 ) -> tuple[PastScenario, ...]:
@@ -539,11 +515,10 @@ def _without_older_builds_by_branch(
     by_branch: dict[str, list[PastScenario]] = {}
     for result in results:
         by_branch.setdefault(branch_of(result), []).append(result)
-    kept = {
-        one.invocation
-        for own in by_branch.values()
-        for one in _without_older_builds(past, own, next((one for one in own if has_cause(one, cause)), None), own)
-    }
+    kept: set[str] = set()
+    for own in by_branch.values():
+        last = next((one for one in own if has_cause(one, cause)), None)
+        kept |= {one.invocation for one in (without_older_builds(own, last, own, past.is_ancestor) if last else own)}
     return tuple(one for one in results if one.invocation in kept)
 
 
@@ -589,25 +564,10 @@ def _filter_affected_branches(past: CauseHistory, results: Sequence[PastScenario
     return broken or tuple(result for result in results if branch_of(result) in active or not active)
 
 
-def is_same_build(first: PastScenario, second: PastScenario) -> bool:
-    """Return whether two results tested the same binaries with the same settings.
-
-    Different commits are one build only if the environment declares the binaries, because an interpreter or a third-party
-    server stays the same while a commit fixes its script or its configuration.
-    """
-    settings = zip(
-        *((one.context.comparable_settings, one.context.system.get("files")) for one in (first, second)), strict=True
-    )
-    if any(one and other and one != other for one, other in settings):
-        return False
-    digests = [
-        {digest for run in result.runs if not run.simulated for digest in run.binaries.values()} for result in (first, second)
-    ]
-    commits = [result.subject.get("commit", "") for result in (first, second)]
-    if not all(digests):
-        return is_same_commit(*commits)
-    declared = all(any(run.executables for run in result.runs) for result in (first, second))
-    return digests[0] == digests[1] and (declared or not all(commits) or is_same_commit(*commits))
+def _is_rerun(first: PastScenario, second: PastScenario) -> bool:
+    """Return whether two results tested the same build with the same settings, so that nothing was fixed between them."""
+    settings = {one.context.comparable_settings for one in (first, second)} - {""}
+    return len(settings) < 2 and first.context.edited_files == second.context.edited_files and is_same_build(first, second)
 
 
 def find_later_pass(result: PastScenario, later: Iterable[PastScenario]) -> PastScenario | None:
@@ -616,7 +576,7 @@ def find_later_pass(result: PastScenario, later: Iterable[PastScenario]) -> Past
     passes = [
         one
         for one in same_cluster
-        if one.verdict == "pass" and one.counts and _is_newer(one, result) and is_same_build(one, result)
+        if one.verdict == "pass" and one.counts and _is_newer(one, result) and _is_rerun(one, result)
     ]
     return min(passes, key=lambda one: (one.at, one.invocation), default=None)
 
@@ -639,7 +599,7 @@ def merge_results(*lists: Sequence[PastScenario]) -> list[PastScenario]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FailureOnset:
-    """When a failure started on a branch, and how often it has occurred: in ``bad`` of ``total`` results.
+    """When a failure started. ``total`` is the number of results that have had it since.
 
     ``last_good``: the newest clean result before the failure, or None if none is known. ``other_changes``: what changed between
     that result and the first bad one, apart from the commit.
@@ -647,25 +607,14 @@ class FailureOnset:
 
     first_bad: PastScenario
     last_good: PastScenario | None
-    bad: int
     total: int
     other_changes: tuple[str, ...] = ()
 
 
 def find_onset(past: CauseHistory, result: PastScenario, cause: Cause) -> FailureOnset:
-    """Find when a failure started, by walking back from a failing result to the last one without that failure.
-
-    Results of later commits are skipped, because an older build may be tested after them.
-    """
-    series = past.before(cause)
-    first_bad, bad, total = result, 0, 0
-    for index, earlier in enumerate(series):
-        if _is_newer(earlier, result) or past.precedes(first_bad, earlier):
-            continue
-        if clears_cause(earlier, cause):
-            changed = describe_other_changes(earlier, first_bad, earlier=next(iter(series[index + 1 :]), None))
-            return FailureOnset(first_bad=first_bad, last_good=earlier, bad=bad, total=total, other_changes=changed)
-        total += 1
-        if has_cause(earlier, cause):
-            first_bad, bad = earlier, bad + 1
-    return FailureOnset(first_bad=first_bad, last_good=None, bad=max(bad, 1), total=max(total, 1))
+    """Find when a failure started."""
+    series = merge_results(past.results_for(cause), past.results_for(cause, branch_only=False))
+    streak = find_streak(result, series, past.is_ancestor, objective=cause.objective)
+    bad, good = streak.first_bad, streak.last_good
+    changed = describe_other_changes(good, bad, earlier=find_previous(good, series)) if good else ()
+    return FailureOnset(first_bad=bad, last_good=good, total=streak.length, other_changes=changed)

@@ -13,11 +13,13 @@ from itertools import chain, count
 
 from msgspec import structs
 
+from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
-from meshkit_chaos.history.timeline import branch_spellings
+from meshkit_chaos.history.timeline import AncestryCheck, branch_of, branch_spellings, is_same_commit, unknown_ancestry
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion, Ticket
 from meshkit_chaos.notify.failure_branch_grouping import format_branch_suffix
+from meshkit_chaos.notify.failure_commands import COMPLETE_CLONE, FreshClone
 from meshkit_chaos.notify.failure_decisions import ChannelContext, decide_causes
 from meshkit_chaos.notify.failure_signature import Cause, short_hash
 from meshkit_chaos.notify.message_part_builders import list_owners
@@ -30,10 +32,7 @@ from meshkit_chaos.notify.nightly_and_environment_messages import (
 )
 from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.notify.recurring_failure_history import (
-    AncestryCheck,
-    RestoreLookup,
     apply_renames,
-    branch_of,
     find_occurrences,
     find_renames,
     has_labels,
@@ -57,26 +56,27 @@ def decide_notifications(
     deliveries: Sequence[Delivery],
     routing: Routing,
     now: int,
-    is_ancestor: AncestryCheck | None = None,
-    find_restores: RestoreLookup | None = None,
+    is_ancestor: AncestryCheck = unknown_ancestry,
+    clone: FreshClone = COMPLETE_CLONE,
+    decisions: Sequence[Decision] = (),
     jobs: ProjectJobs = NO_JOBS,
 ) -> tuple[NotifyAction, ...]:
     """Return the new notifications to send for one invocation, urgent ones first.
 
     ``scenarios``: its results, which ``history`` may already hold. ``deliveries``: the earlier notifications, in any order.
-    Superseded ones may be omitted unless they report this invocation. ``now``: wall-clock ns.
+    Superseded ones may be omitted unless they report this invocation. ``now``: wall-clock ns. ``decisions``: gate
+    decisions, of which the summary reports the newest about the invocation's commit.
     """
     scenarios = sorted(scenarios, key=lambda one: one.scenario)
     reported = (cause.scenario for one in deliveries for cause in one.action.causes)
     past = load_cause_history(
         invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor, jobs=jobs, reported=reported
     )
-    past = replace(past, find_restores=find_restores)
     occurrences = find_occurrences(past)
     night = _collect_night(invocation, scenarios, history, routing, renames=past.renames)
     previous_night = _load_previous_night(night, history, past.renames, nightly=routing.nightly) if night is not None else {}
     if night is not None:
-        night = replace(night, jobs=jobs)
+        night = replace(night, jobs=jobs, decision=_find_decision(invocation, decisions))
         night = replace(night, earlier=_load_earlier_jobs(night, previous_night, history, routing))
     known = {one.action.key for one in deliveries}
     found: list[NotifyAction] = []
@@ -90,12 +90,19 @@ def decide_notifications(
             past=past,
             occurrences=occurrences,
             now=now,
+            clone=clone,
         )
         found += _decide_dirty(context, scenarios)
         found += decide_causes(context)
         if night is not None:
             found += _decide_summary(context, night, previous_night)
     return tuple(sorted((one for one in found if one.key not in known), key=lambda one: not one.loud))
+
+
+def _find_decision(invocation: PastInvocation, decisions: Sequence[Decision]) -> Decision | None:
+    commit = invocation.subject.get("commit", "")
+    own = (one for one in decisions if is_same_commit(one.subject.get("commit", ""), commit))
+    return max(own, key=lambda one: one.at, default=None)
 
 
 def night_of(at: int) -> str:
@@ -228,8 +235,13 @@ def _decide_summary(
     state_hash = short_hash(
         verdicts, [(one.invocation, one.scenario, one.verdict, one.counts, one.environment) for one in night.results]
     )
+    key = f"{context.channel.id}/{thread.key}/{state_hash}"
+    if night.decision is not None:
+        key += ".open" if night.decision.open else ".closed"
+    elif any(one.action.key.startswith(f"{key}.") for one in thread.deliveries):
+        return  # the same results were reported together with the gate's decision
     yield NotifyAction(
-        key=f"{context.channel.id}/{thread.key}/{state_hash}/summary",
+        key=f"{key}/summary",
         channel=context.channel.id,
         thread=thread.key,
         occasion="summary",

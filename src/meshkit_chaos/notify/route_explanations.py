@@ -11,15 +11,10 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
+from meshkit_chaos.history.timeline import AncestryCheck
 from meshkit_chaos.notify.delivery_types import Occasion
 from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
-from meshkit_chaos.notify.recurring_failure_history import (
-    AncestryCheck,
-    CauseHistory,
-    find_occurrences,
-    has_labels,
-    load_cause_history,
-)
+from meshkit_chaos.notify.recurring_failure_history import CauseHistory, find_occurrences, has_labels, load_cause_history
 from meshkit_chaos.notify.route_matching import RoutedEvent, RouteMatch, match_routes
 from meshkit_chaos.notify.routing_config_model import Routing
 

@@ -51,7 +51,7 @@ class RulesText(StrictModel):
     """When to send reminders, to group related failures, and to report a failure as resolved."""
 
     storm_at: Annotated[int, Field(ge=2, le=1000)] | None = optional_key(
-        "If this many failures in one invocation share a module, indicator or environment, they are grouped into one message.",
+        "Report this many or more failures of one invocation in one message, if they share an indicator or all lack a verdict.",
         default=3,
     )
     digest_every: PositiveDuration | None = optional_key(

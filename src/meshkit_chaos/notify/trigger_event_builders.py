@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable, Sequence
 from functools import cache
 from pathlib import Path
@@ -10,27 +11,32 @@ from msgspec import structs
 
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
-from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check
+from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check, full_hash
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_and_override_reading import find_reverted_revocations, read_overrides_at, read_policy
 from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.gate.release_check_workflow import try_store_decision
-from meshkit_chaos.git import directory_in_repository
+from meshkit_chaos.git import directory_in_repository, read_committed_file
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.timeline import commit_hash_of
 from meshkit_chaos.history.working_directory_view import HistorySeenFrom, seen_from
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
+from meshkit_chaos.notify.failure_commands import COMPLETE_CLONE, FreshClone
 from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
 from meshkit_chaos.notify.project_jobs import NO_JOBS
 from meshkit_chaos.notify.result_import_and_enqueue import Decider, DeciderFactory, EnqueueResult
 from meshkit_chaos.notify.routes_file import RoutesFile
 from meshkit_chaos.notify.routing_config_model import Routing
-from meshkit_chaos.project.lookup import current_project
+from meshkit_chaos.project.lookup import current_project, project_or_defaults
+from meshkit_chaos.project.settings import is_remote
 
 
-def build_results_trigger(routing: Routing, *, use_project_file: bool = False) -> DeciderFactory:
+def build_results_trigger(
+    routing: Routing, *, use_project_file: bool = False, decisions: Sequence[Decision] = ()
+) -> DeciderFactory:
     """Return a factory that creates, for one invocation's results, the function that decides its notifications."""
     from meshkit_chaos.notify.project_jobs_loader import load_project_jobs  # noqa: PLC0415  # start-up time
     from meshkit_chaos.notify.result_notification_decisions import decide_notifications  # noqa: PLC0415  # start-up time
@@ -41,6 +47,7 @@ def build_results_trigger(routing: Routing, *, use_project_file: bool = False) -
     def trigger_for(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
         """Return the function that decides which notifications to send about this invocation's results."""
         jobs = load_jobs(invocation.subject.get("commit", "")) if use_project_file else NO_JOBS
+        clone = _inspect_clone(invocation, seen_from(directory, scenarios)) if use_project_file else COMPLETE_CLONE
         return _with_project(
             routing,
             lambda history, deliveries, now: decide_notifications(
@@ -51,11 +58,25 @@ def build_results_trigger(routing: Routing, *, use_project_file: bool = False) -
                 routing=routing,
                 now=now,
                 is_ancestor=is_ancestor,
+                clone=clone,
+                decisions=decisions,
                 jobs=jobs,
             ),
         )
 
     return trigger_for
+
+
+def _inspect_clone(invocation: PastInvocation, scenarios: Sequence[PastScenario]) -> FreshClone:
+    """Return what a fresh clone lacks to reproduce an invocation's failures."""
+    if all(one.verdict == "pass" for one in scenarios):
+        return COMPLETE_CLONE
+    commit, context = full_hash(commit_hash_of(invocation), Path()), scenarios[0].context
+    own = read_committed_file(Path(), commit, f"./{context.file}") if commit else None
+    is_own = own is not None and hashlib.sha256(own).hexdigest() == invocation.file_digest
+    # `run --build` reads the scenarios from git, which does not have a generated file.
+    is_tracked = bool(commit) and (own is not None or read_committed_file(Path(), "HEAD", f"./{context.file}") is not None)
+    return FreshClone(lacks_history=is_remote(project_or_defaults().history), lacks_scenarios=is_tracked and not is_own)
 
 
 def build_gate_triggers(
@@ -166,7 +187,7 @@ def enqueue_notifications(
     ``results`` are directories or invocation ids. Returns the new messages and the number of results that were rejected.
     """
     decided, rejected = EnqueueResult(), 0
-    results_trigger = build_results_trigger(routes.routing, use_project_file=True)
+    results_trigger = build_results_trigger(routes.routing, use_project_file=True, decisions=decisions)
     for result in [result if Path(result).is_dir() else resolve_invocation(history, result) for result in results]:
         try:
             decided += _enqueue_result(history, result, results_trigger)

@@ -19,6 +19,7 @@ from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
 from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET, injection_window
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
+from meshkit_chaos.history.timeline import branch_of
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_share
 from meshkit_chaos.trends.change_points import (
     FALSE_ALARM_RATE,
@@ -34,7 +35,7 @@ from meshkit_chaos.trends.display_formats import (
     format_median_time,
     format_minute,
 )
-from meshkit_chaos.trends.results_by_branch import branch_of, format_branch_name
+from meshkit_chaos.trends.results_by_branch import format_branch_name
 
 _EXAMPLE_FAILURE_SHARE: Final = 0.25
 """The share of injection offsets at which the example failure occurs."""
@@ -112,7 +113,7 @@ def find_lasting_changes(runs: Sequence[RunWithResult], *, compare: str = "") ->
     decided = [entry for entry in decided if not entry.result.context.is_experiment]
     grouped: dict[tuple[str, int], list[RunWithResult]] = {}
     for entry in decided:
-        grouped.setdefault((branch_of(entry.result.subject), injection_window(entry.run)), []).append(entry)
+        grouped.setdefault((branch_of(entry.result), injection_window(entry.run)), []).append(entry)
     several = len({branch for branch, _ in grouped}) > 1
     series = [(format_branch_name(group[0].result.subject) if several else "", group) for group in grouped.values()]
     names = [_timed_objectives(group) for _, group in series]
@@ -275,7 +276,7 @@ def _build_lasting_change(
     )
     return LastingChange(
         objective=objective,
-        branch=branch_of(after.subject),
+        branch=branch_of(after),
         up=first.up,
         sentence=sentence,
         where=f"last run before: {_format_time_and_build(before)}; first run after: {_format_time_and_build(after)}",

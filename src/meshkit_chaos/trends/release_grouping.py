@@ -17,7 +17,7 @@ from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.policy_data_model import DEFAULT_PROTECTED_BRANCHES, Policy
 from meshkit_chaos.history.data_model import PastInvocation
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
-from meshkit_chaos.history.timeline import is_same_commit
+from meshkit_chaos.history.timeline import branch_of, is_same_commit
 
 DEFAULT_RELEASE_KEYS: Final = ("version", "branch")
 """The subject keys that usually identify a release."""
@@ -77,7 +77,12 @@ def rank_all_equal(branch: str) -> int:
 
 def find_leading_invocation(invocations: Sequence[PastInvocation], rank: BranchRanker) -> PastInvocation:
     """Return the newest invocation of the most important branch from a non-empty list, sorted newest first."""
-    return min(invocations, key=lambda one: rank(_branch_of(one)))
+    return min(invocations, key=lambda one: rank(branch_of(one)))
+
+
+def label_of(invocation: PastInvocation, key: str) -> str:
+    """Return an invocation's label ``key``, or "". A branch has one name, however the CI service spelled it."""
+    return branch_of(invocation) if key == "branch" else invocation.subject.get(key, "")
 
 
 def group_releases(
@@ -90,13 +95,13 @@ def group_releases(
     keyed = [past for past in invocations if key in past.subject]
     grouped: dict[str, list[PastInvocation]] = {}
     for past in keyed:
-        grouped.setdefault(past.subject[key], []).append(past)
+        grouped.setdefault(label_of(past, key), []).append(past)
     lead = find_leading_invocation(keyed, rank) if keyed else None
-    first = lead.subject[key] if lead is not None else ""
+    first = label_of(lead, key) if lead is not None else ""
     ordered = []
     for name, group in grouped.items():
         selected = _drop_unprotected(group, rank)
-        branch = _branch_of(lead if lead is not None and name == first else selected[0])
+        branch = branch_of(lead if lead is not None and name == first else selected[0])
         ordered.append(Release(name=name, at=selected[0].at, invocations=tuple(selected), branch=branch))
     ordered.sort(key=lambda one: (one.name != first, rank(one.branch) == OTHER))
     protected_count = sum(rank(one.branch) != OTHER for one in ordered) if key == "branch" else 0
@@ -113,7 +118,7 @@ def with_runs_of_its_commit(
     commit = release.invocations[0].subject.get("commit", "")
 
     def belongs(one: PastInvocation) -> bool:
-        is_unlabelled = key not in one.subject and (rank(_branch_of(one)) != OTHER or not _branch_of(one))
+        is_unlabelled = key not in one.subject and (rank(branch_of(one)) != OTHER or not branch_of(one))
         return is_same_commit(one.subject.get("commit", ""), commit) and (one.verdict == "fail" or is_unlabelled)
 
     own = {one.invocation for one in release.invocations}
@@ -127,8 +132,8 @@ def with_runs_of_its_commit(
 
 def _drop_unprotected(invocations: list[PastInvocation], rank: BranchRanker) -> list[PastInvocation]:
     """Drop a release's invocations on unprotected branches, if a protected branch also built the release."""
-    kept = [one for one in invocations if rank(_branch_of(one)) != OTHER or not _branch_of(one)]
-    return kept if any(map(_branch_of, kept)) else invocations
+    kept = [one for one in invocations if rank(branch_of(one)) != OTHER or not branch_of(one)]
+    return kept if any(map(branch_of, kept)) else invocations
 
 
 def select_recent_invocations(
@@ -141,14 +146,9 @@ def select_recent_invocations(
     seen: Counter[tuple[str, str]] = Counter()
     selected = []
     for number, invocation in enumerate(invocations):
-        branch, cluster = _branch_of(invocation), cluster_of(invocation)
+        branch, cluster = branch_of(invocation), cluster_of(invocation)
         seen[branch, cluster] += 1
         kept = rank(branch) != OTHER if branch else bool(cluster)
         if number < newest or (kept and seen[branch, cluster] <= NEWEST_PER_BRANCH):
             selected.append(invocation)
     return tuple(selected)
-
-
-def _branch_of(invocation: PastInvocation) -> str:
-    """Return the git branch that an invocation tested, or "" if it is unknown."""
-    return invocation.subject.get("branch", "")

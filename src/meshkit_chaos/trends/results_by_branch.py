@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.timeline import branch_of, short_branch
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.trends.release_grouping import TRUNK, BranchRanker, rank_all_equal
 
@@ -31,17 +32,12 @@ class BranchResults(Struct, frozen=True, kw_only=True):
     results: tuple[PastScenario, ...]
 
 
-def branch_of(subject: Mapping[str, str]) -> str:
-    """Return the git branch in the labels of a build under test, or an empty string if there is none."""
-    return subject.get("branch", "")
-
-
 def format_branch_name(subject: Mapping[str, str]) -> str:
     """Return the display name of the git branch in a build's labels.
 
     A name that must be shortened or sanitized gets a short hash to stay unique.
     """
-    name = branch_of(subject)
+    name = short_branch(subject.get("branch", ""))
     shown = one_line(name)
     if not name or (shown == name != _NO_BRANCH_LABEL and len(name) <= _MAX_NAME_LENGTH):
         return name or _NO_BRANCH_LABEL
@@ -56,12 +52,12 @@ def group_by_branch(results: Sequence[PastScenario], rank: BranchRanker = rank_a
     """
     grouped: dict[str, list[PastScenario]] = {}
     for result in results:
-        grouped.setdefault(branch_of(result.subject), []).append(result)
+        grouped.setdefault(branch_of(result), []).append(result)
 
     def importance(group: list[PastScenario]) -> tuple[bool, int, int]:
         """Return a sort key that ranks a branch by whether it is the trunk, by its number of runs, and by recency."""
         decided = len(run_failure_flags(group))
-        return decided > 0 and rank(branch_of(group[0].subject)) == TRUNK, decided, group[0].at
+        return decided > 0 and rank(branch_of(group[0])) == TRUNK, decided, group[0].at
 
     ordered = sorted(grouped.values(), key=importance, reverse=True)
     return tuple(BranchResults(words=format_branch_name(group[0].subject), results=tuple(group)) for group in ordered)

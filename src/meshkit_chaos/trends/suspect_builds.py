@@ -7,14 +7,14 @@ whatever changed between the last pass and the first failure after it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, Protocol, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_series, deciding_result
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.history.timeline import AncestryCheck, branch_of, find_previous, find_streak, unknown_ancestry
 from meshkit_chaos.trends.display_formats import format_day
 from meshkit_chaos.trends.lasting_change_summaries import (
     LastingChange,
@@ -23,22 +23,12 @@ from meshkit_chaos.trends.lasting_change_summaries import (
     find_lasting_changes,
     runs_oldest_first,
 )
-from meshkit_chaos.trends.results_by_branch import branch_of
-
-
-class HasVerdict(Protocol):
-    """Any object that has a verdict."""
-
-    @property
-    def verdict(self) -> VerdictName: ...
-
 
 SCENARIO_RESULTS: Final = 90
 """The number of newest results per scenario that pages read.
 
 All pages share it, so that they name the same suspects.
 """
-Result = TypeVar("Result", bound=HasVerdict)
 
 
 class FailureExplanation(Struct, frozen=True, kw_only=True):
@@ -53,51 +43,35 @@ class FailureExplanation(Struct, frozen=True, kw_only=True):
     compare: str
 
 
-def find_failure_streak(result: Result, results: Sequence[Result]) -> tuple[Result, Result | None, int]:
-    """Return the first bad result since the last pass, that pass, and the number of bad results since it.
-
-    ``results`` is sorted newest first and contains ``result``, the one to explain. If ``result`` is a failure, only failures
-    count as bad.
-    """
-    bad, count = result, 0
-    for earlier in results[results.index(result) :]:
-        if earlier.verdict == "pass":
-            return bad, earlier, count
-        if result.verdict != "fail" or earlier.verdict == "fail":
-            bad, count = earlier, count + 1
-    return bad, None, count
-
-
-def find_suspect_range(result: PastScenario, results: Sequence[PastScenario]) -> tuple[PastScenario, PastScenario | None]:
-    """Return the first bad and the last good result. An earlier run of uncommitted work shows nothing about its commit."""
-    bad, good, _ = find_failure_streak(result, [one for one in results if one == result or not one.context.is_experiment])
-    return bad, good
-
-
-def explain_failure(results: Sequence[PastScenario], *, branch: str, compare: str = "") -> FailureExplanation | None:
+def explain_failure(
+    results: Sequence[PastScenario], *, branch: str, compare: str = "", is_ancestor: AncestryCheck = unknown_ancestry
+) -> FailureExplanation | None:
     """Return the likely cause of a scenario's failure on a branch, or None if nothing explains it.
 
     ``results`` belong to one scenario and are sorted newest first.
     """
-    on_branch = [one for one in results if one.counts and branch_of(one.subject) == branch]
+    on_branch = [one for one in results if one.counts and branch_of(one) == branch]
     failed = deciding_result(on_branch)
     if failed is None or failed.verdict != "fail":
         return None
     change = find_explaining_change(find_lasting_changes(runs_oldest_first(results), compare=compare).shifts, failed)
     if change is not None:
         return FailureExplanation(suspicion=describe_suspects(change), change=change.sentence, compare=change.compare)
-    return _explain_by_setting(failed, cluster_series(failed, on_branch))
+    return _explain_by_setting(failed, cluster_series(failed, results), is_ancestor)
 
 
-def _explain_by_setting(failed: PastScenario, results: Sequence[PastScenario]) -> FailureExplanation | None:
+def _explain_by_setting(
+    failed: PastScenario, results: Sequence[PastScenario], is_ancestor: AncestryCheck
+) -> FailureExplanation | None:
     """Attribute a failure to something other than the build that changed since the last pass, if anything did.
 
     A single failure cannot show a lasting change, but a changed setting is a known fact.
     """
-    bad, good = find_suspect_range(failed, results)
+    streak = find_streak(failed, results, is_ancestor)
+    bad, good = streak.first_bad, streak.last_good
     if good is None:
         return None
-    changed = describe_other_changes(good, bad, earlier=next(iter(results[results.index(good) + 1 :]), None))
+    changed = describe_other_changes(good, bad, earlier=find_previous(good, results))
     period = f"last passed on {format_day(good.at)}, first failed on {format_day(bad.at)}"
     return FailureExplanation(suspicion=describe_no_suspect(changed), change=period, compare="") if changed else None
 
@@ -107,7 +81,7 @@ def find_explaining_change(changes: Sequence[LastingChange], failed: PastScenari
 
     A change in the failure rate takes precedence over a change in the time of a failed objective.
     """
-    on_branch = [one for one in changes if one.branch == branch_of(failed.subject)]
+    on_branch = [one for one in changes if one.branch == branch_of(failed)]
     missed = {objective.name for run in failed.runs for objective in run.objectives if objective.verdict == "fail"}
     for objective in ("", *sorted(missed)):
         newest = next((one for one in on_branch if one.objective == objective), None)

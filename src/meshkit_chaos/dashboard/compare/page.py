@@ -24,8 +24,8 @@ from meshkit_chaos.dashboard.compare.release_comparison import ReleaseResults, c
 from meshkit_chaos.dashboard.data_sources import RECENT_INVOCATIONS, DataSources
 from meshkit_chaos.dashboard.run.page import build_run_page
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.side_runs import in_commit_order
 from meshkit_chaos.history.data_model import InvocationResults, PastInvocation
+from meshkit_chaos.history.timeline import branch_of, in_commit_order
 from meshkit_chaos.trends.display_formats import format_minute
 from meshkit_chaos.trends.release_grouping import Release, group_releases
 
@@ -104,7 +104,7 @@ def _default_comparisons(
 
 def _on_newest_branch(invocations: Sequence[PastInvocation]) -> list[PastInvocation]:
     """Return the invocations that are on the same branch as the newest one, which comes first."""
-    return [one for one in invocations if one.subject.get("branch") == invocations[0].subject.get("branch")]
+    return [one for one in invocations if branch_of(one) == branch_of(invocations[0])]
 
 
 def _find_previous_build(on_branch: Sequence[PastInvocation]) -> PastInvocation | None:
@@ -140,7 +140,7 @@ def _compare_with_last_pass(
         )
     good = next((one for one in invocations if one.verdict == "pass"), None)
     if good is None:
-        branch = invocations[0].subject.get("branch", "")
+        branch = branch_of(invocations[0])
         suffix = f" of {branch}" if branch else ""
         return (ComparisonTable(title=title, sentence=f"none of the newest {len(invocations)} invocations{suffix} passed"),)
     if shown is not None and good.invocation == shown.invocation:

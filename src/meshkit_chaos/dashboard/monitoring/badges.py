@@ -49,7 +49,7 @@ def render_scenario_badge(result: Latest | None, *, name: str, now: int, max_age
     if result.verdict == "pass" and (result.at is None or not -CLOCK_TOLERANCE.ns <= now - result.at <= max_age.ns):
         return render_badge(result.scenario, f"stale, passed {format_day(result.at or 0)}", "inconclusive")
     if result.verdict == "pass" and result.failed_on_commit:
-        return render_badge(result.scenario, "passed, but also failed on this commit", "inconclusive")
+        return render_badge(result.scenario, "passed, but also failed on this build", "inconclusive")
     return render_badge(result.scenario, VERDICT_LABELS[result.verdict].lower() + _time_suffix(result), result.verdict)
 
 

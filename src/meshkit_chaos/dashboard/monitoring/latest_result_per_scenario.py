@@ -10,11 +10,10 @@ from typing import Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.shared.side_runs import AncestryCheck, committed_results, split_off_late_runs
 from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastObjective, PastScenario, ResultQuery
 from meshkit_chaos.history.overview_table_cells import slowness_key
 from meshkit_chaos.history.result_grouping_by_cluster import deciding_result, with_failing_cluster
-from meshkit_chaos.history.timeline import is_same_commit
+from meshkit_chaos.history.timeline import AncestryCheck, committed_results, expand_cell, is_same_build, split_off_late_runs
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
 
@@ -38,7 +37,7 @@ class Latest(Struct, frozen=True, kw_only=True):
     """The current status of one scenario.
 
     ``at`` is the start time of its newest valid result, and ``passed`` that of its newest pass. Each is None if there is no
-    such result. ``failed_on_commit`` is true if a recent result of the same commit is a failure, which a pass does not clear.
+    such result. ``failed_on_commit`` is true if a recent result of the same build is a failure, which a pass does not clear.
     """
 
     scenario: str
@@ -73,14 +72,14 @@ def load_latest_results(
     announced: dict[str, int] = {}
     for past in invocations:
         announced |= {name: past.at for name in past.announced if name not in announced}
-    commits = {one.invocation: one.subject.get("commit", "") for one in invocations}
-    cells = reader.cells(list(commits))
+    subjects = {one.invocation: one.subject for one in invocations}
+    cells = reader.cells(list(subjects))
     with_result = {(cell.invocation, cell.scenario) for cell in cells}
     failed = {
         cell.scenario
         for cell in cells
         if cell.verdict == "fail" and cell.counts and not cell.is_experiment and (standing := deciding.get(cell.scenario))
-        if is_same_commit(commits[cell.invocation], standing.subject.get("commit", ""))
+        if is_same_build(expand_cell(cell, subjects[cell.invocation]), standing)
     }
     newest = {(past.invocation, name) for past in invocations for name in past.announced if past.at == announced[name]}
     lost = {name for _, name in newest - with_result}

@@ -26,7 +26,8 @@ _HALF_DAY_NS: Final = 12 * 3600 * 10**9
 class RecentNights(Struct, frozen=True, kw_only=True):
     """The failure count of a branch's recent nightly runs: ``failed`` of the last ``looked``.
 
-    ``row`` is the number of passing nightly runs since the last failure. ``luck`` is true if those passes may be due to chance.
+    ``row`` is the number of passing nightly runs since the last failure, waived or not. ``luck`` is true if those passes may be
+    due to chance.
     """
 
     failed: int = 0
@@ -53,6 +54,7 @@ def summarize_recent_nights(
     ``cells`` holds the results by invocation id.
     """
     nights: dict[str, bool] = {}
+    not_passed: set[str] = set()
     by_scenario: dict[str, list[ResultCell]] = {}
     for invocation in sorted(invocations, key=lambda invocation: invocation.at, reverse=True):
         commit = invocation.subject.get("commit", "")
@@ -61,14 +63,15 @@ def summarize_recent_nights(
         night = format_day(invocation.at + _HALF_DAY_NS)
         if decided:
             nights[night] = nights.get(night, False) or failed
+        if any(cell.verdict == "fail" for cell in decided):
+            not_passed.add(night)
         if len(nights) <= RECENT_NIGHTS:
             for cell in decided:
                 by_scenario.setdefault(cell.scenario, []).append(cell)
     recent = list(nights.values())[:RECENT_NIGHTS]
+    row = next((number for number, night in enumerate(nights) if night in not_passed), len(nights))
     luck = any(passes_may_be_luck(group) for group in by_scenario.values())
-    return RecentNights(
-        failed=sum(recent), looked=len(recent), row=recent.index(True) if True in recent else len(recent), luck=luck
-    )
+    return RecentNights(failed=sum(recent), looked=len(recent), row=min(row, len(recent)), luck=luck)
 
 
 def passes_may_be_luck(cells: Iterable[ResultCell]) -> bool:

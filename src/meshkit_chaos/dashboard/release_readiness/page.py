@@ -22,11 +22,11 @@ from meshkit_chaos.dashboard.release_readiness.readiness_table import (
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.dirty_environment_warnings import build_environment_warnings
-from meshkit_chaos.dashboard.shared.side_runs import committed_results, in_commit_order
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.scenario_renames import without_renames
+from meshkit_chaos.history.timeline import committed_results, in_commit_order
 from meshkit_chaos.report.gate_wording import format_headline
 from meshkit_chaos.trends.display_formats import short_build_name
 from meshkit_chaos.trends.release_grouping import (
@@ -125,7 +125,10 @@ def _explain_blocking_failures(sources: DataSources, blocking: Sequence[Scenario
         by_scenario.setdefault(one.scenario, []).append(one)
     found = {
         name: explain_failure(
-            committed_results(results, sources.is_ancestor), branch=failing[name], compare=sources.settings.compare
+            committed_results(results, sources.is_ancestor),
+            branch=failing[name],
+            compare=sources.settings.compare,
+            is_ancestor=sources.is_ancestor,
         )
         for name, results in by_scenario.items()
     }

@@ -21,13 +21,20 @@ from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, cluster_series
-from meshkit_chaos.history.timeline import is_same_commit
+from meshkit_chaos.history.timeline import (
+    AncestryCheck,
+    branch_of,
+    expand_cell,
+    find_streak,
+    is_same_build,
+    is_same_commit,
+    short_branch,
+)
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.trends.change_points import FALSE_ALARM_RATE
 from meshkit_chaos.trends.display_formats import build_compare_url, format_day, format_time_suffix, short_build_name
 from meshkit_chaos.trends.release_grouping import Release
-from meshkit_chaos.trends.suspect_builds import find_failure_streak
 
 Status = Literal["regressed", "fail", "undecided", "missing", "stale", "waived", "pass"]
 WORST_FIRST: Final[tuple[Status, ...]] = ("regressed", "fail", "undecided", "missing", "stale", "waived", "pass")
@@ -111,6 +118,8 @@ class StatusReason(NamedTuple):
     status: Status
     sentence: str
     result: ResultCell | None = None
+    commit: str = ""
+    """The commit of the release's newest result, if ``result`` is a failure of the same system in another commit."""
 
 
 class _InvocationGroup(NamedTuple):
@@ -147,12 +156,14 @@ class StatusEvaluator:
         compare: str = "",
         waivers: Waivers = NO_WAIVERS,
         side_runs: Mapping[tuple[str, str], str],
+        is_ancestor: AncestryCheck,
     ) -> None:
         self._held, self._cells, self._side_runs = releases, cells, side_runs
         self._release_groups = [_make_group(release.invocations) for release in releases]
         self._names = [group.names for group in self._release_groups]
         self._invocations = {one.invocation: one for release in releases for one in release.invocations}
         self._subjects = {name: one.subject for name, one in self._invocations.items()}
+        self._is_ancestor = is_ancestor
         self._by_branch = key == "branch"
         self._level = FALSE_ALARM_RATE / max(1, len(cells) * len(releases))
         self._now, self._max_age, self._page_path, self._compare, self._waivers = now, max_age, page_path, compare, waivers
@@ -198,7 +209,7 @@ class StatusEvaluator:
         """
         grouped: dict[str, list[PastInvocation]] = {}
         for invocation in release.invocations:
-            grouped.setdefault(invocation.subject.get("branch", ""), []).append(invocation)
+            grouped.setdefault(branch_of(invocation), []).append(invocation)
         recent = {
             name: _make_group(invocations)
             for name, invocations in grouped.items()
@@ -226,7 +237,10 @@ class StatusEvaluator:
             passed_before = self._has_earlier_pass(column, results, failed)
             where = f" in {cluster}" if (cluster := cluster_of(self._invocations[failed.invocation])) else ""
             sentence = f"failed{where} on {format_day(failed.at)}{format_time_suffix(failed)}"
-            return StatusReason("regressed" if passed_before else "fail", sentence, failed)
+            commit = self._commit_of(in_group[0])
+            if commit and not is_same_commit(commit, self._commit_of(failed)):
+                sentence += f", in {short_build_name(self._subjects[failed.invocation])}, which is the same system"
+            return StatusReason("regressed" if passed_before else "fail", sentence, failed, commit)
         lost = self._find_lost_invocation(group, scenario, results)
         if lost is not None:
             return StatusReason("missing", f"scheduled on {format_day(lost.at)}, but left no result")
@@ -266,9 +280,10 @@ class StatusEvaluator:
 
     def _is_same_build(self, cell: ResultCell, newest: ResultCell) -> bool:
         """Return whether two results tested the same build. Only a pass of another build makes up for a failure."""
-        subject, newest_subject = self._subjects.get(cell.invocation, {}), self._subjects.get(newest.invocation, {})
-        commit, newest_commit = subject.get("commit", cell.invocation), newest_subject.get("commit", newest.invocation)
-        return commit == newest_commit or is_same_commit(commit, newest_commit)
+        return cell is newest or is_same_build(self._expand(cell), self._expand(newest))
+
+    def _expand(self, cell: ResultCell) -> PastScenario:
+        return expand_cell(cell, self._subjects.get(cell.invocation, {}))
 
     def _find_waiver(self, column: int, scenario: str, results: Sequence[ResultCell], reason: StatusReason) -> Waiver | None:
         """Return the override with which the release gate accepted this scenario's failure in this build, or None.
@@ -279,15 +294,16 @@ class StatusEvaluator:
         lost = any(self._find_lost_invocation(group, scenario, results) is not None for group in groups)
         if reason.result is None or reason.status not in _WAIVABLE or lost:
             return None
-        commit = self._commit_of(reason.result)
+        commit = reason.commit or self._commit_of(reason.result)
         waiver = self._waivers.in_force.get((commit, scenario)) if commit else None
         bad = [cell for cell in results if cell.counts and cell.verdict != "pass" and self._commit_of(cell) == commit]
         return waiver if waiver is not None and all(cell.at <= waiver.decided for cell in bad) else None
 
     def _describe_ended_waiver(self, scenario: str, reason: StatusReason) -> str:
         """Explain why an override that once accepted this scenario's failure no longer applies. Empty if there was none."""
-        commit = self._commit_of(reason.result) if reason.result is not None and reason.status in _WAIVABLE else ""
-        return self._waivers.ended.get((commit, scenario), "") if commit else ""
+        if reason.result is None or reason.status not in _WAIVABLE:
+            return ""
+        return self._waivers.ended.get((reason.commit or self._commit_of(reason.result), scenario), "")
 
     def _relevant_results(self, results: Sequence[ResultCell], result: ResultCell | None) -> Sequence[ResultCell]:
         """Return the results in which to look for the start of a failure.
@@ -302,19 +318,16 @@ class StatusEvaluator:
     def _find_streak(
         self, results: Sequence[ResultCell], reason: StatusReason
     ) -> tuple[ResultCell | None, ResultCell | None, int]:
-        """Return the first bad result since the last pass, that pass, and the number of bad results since it.
-
-        The search uses the branch of the deciding result, or all branches if the scenario never passed there.
-        """
+        """Return the first bad result since the last pass, that pass, and the number of bad results since it."""
         if reason.status == "pass":
             return None, None, 0
         valid = [cell for cell in results if cell.counts]
         if reason.result is None or reason.status == "stale":
             return None, next((cell for cell in valid if cell.verdict == "pass"), None), 0
-        branch = self._branch_of(reason.result)
-        result = reason.result
-        streak = find_failure_streak(result, [cell for cell in valid if self._branch_of(cell) == branch])
-        return streak if streak[1] is not None or self._by_branch else find_failure_streak(result, valid)
+        streak = find_streak(self._expand(reason.result), [self._expand(cell) for cell in valid], self._is_ancestor)
+        cells = {cell.invocation: cell for cell in valid}
+        good = cells[streak.last_good.invocation] if streak.last_good else None
+        return cells[streak.first_bad.invocation], good, streak.length
 
     def _describe_recent_failures(self, results: Sequence[ResultCell], reason: StatusReason, streak_length: int) -> str:
         """Describe how often the scenario failed recently, if a pass among the failures may be luck. Otherwise empty."""
@@ -350,7 +363,7 @@ class StatusEvaluator:
 
     def _branch_of(self, cell: ResultCell) -> str:
         """Return the git branch that a scenario result tested, or "" if it is unknown."""
-        return self._subjects.get(cell.invocation, {}).get("branch", "")
+        return short_branch(self._subjects.get(cell.invocation, {}).get("branch", ""))
 
     def _compare_url(self, bad: ResultCell | None, good: ResultCell | None) -> str:
         """Return the link that compares the commits of the last good and the first bad result. It may be empty."""

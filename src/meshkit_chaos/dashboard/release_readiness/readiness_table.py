@@ -24,24 +24,17 @@ from meshkit_chaos.dashboard.release_readiness.per_scenario_status import (
     StatusEvaluator,
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.side_runs import (
-    EXPERIMENT,
-    OLDER_COMMIT,
-    AncestryCheck,
-    in_commit_order,
-    split_off_late_runs,
-    unknown_ancestry,
-)
+from meshkit_chaos.dashboard.shared.side_runs import EXPERIMENT, OLDER_COMMIT
 from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell
+from meshkit_chaos.history.timeline import AncestryCheck, branch_of, in_commit_order, split_off_late_runs, unknown_ancestry
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, name_key
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
 from meshkit_chaos.trends.display_formats import format_day
-from meshkit_chaos.trends.release_grouping import OTHER, BranchRanker, Release, rank_all_equal
-from meshkit_chaos.trends.results_by_branch import branch_of
+from meshkit_chaos.trends.release_grouping import OTHER, BranchRanker, Release, label_of, rank_all_equal
 
 RetiredCheck = Callable[[str, str], bool]
 """A function that returns whether a scenario is known to have been removed from a protected branch."""
@@ -194,6 +187,7 @@ def build_readiness(
         compare=compare,
         waivers=waivers,
         side_runs=side_runs,
+        is_ancestor=is_ancestor,
     )
     needed = tuple(required) if releases else ()
     spellings = first_spellings((*needed, *(module for one in known for module in one.modules or (NO_MODULE,))))
@@ -251,7 +245,7 @@ def _summarize_table(
         sentence=_describe_readiness(summaries, rows, untested=len(untested), watched=len(watched)),
         summaries=summaries,
         watched=watched,
-        labelled=tuple(one for first in releases[:1] for one in first.invocations if one.subject.get(key) == first.name),
+        labelled=tuple(one for first in releases[:1] for one in first.invocations if label_of(one, key) == first.name),
     )
 
 
@@ -328,13 +322,13 @@ def _find_unmerged_scenarios(
 ) -> frozenset[str]:
     """Return the scenarios that exist only on unprotected branches."""
     invocations = {one.invocation: one for release in releases for one in release.invocations}
-    protected = {name for name, one in invocations.items() if rank(branch_of(one.subject)) != OTHER}
+    protected = {name for name, one in invocations.items() if rank(branch_of(one)) != OTHER}
     announced = {scenario for name in protected for scenario in invocations[name].announced}
     return frozenset(
         one.scenario
         for one in known
-        if branch_of(one.subject)
-        and rank(branch_of(one.subject)) == OTHER
+        if branch_of(one)
+        and rank(branch_of(one)) == OTHER
         and one.scenario not in announced
         and not any(cell.invocation in protected for cell in cells.get(one.scenario, ()))
     )
@@ -343,7 +337,7 @@ def _find_unmerged_scenarios(
 def _branch_invocations(releases: Sequence[Release], release: Release) -> list[PastInvocation]:
     """Return all invocations on the branch that built a release, up to the newest invocation of that release."""
     invocations = {one.invocation: one for other in releases for one in other.invocations}.values()
-    return [one for one in invocations if branch_of(one.subject) == release.branch and one.at <= release.at]
+    return [one for one in invocations if branch_of(one) == release.branch and one.at <= release.at]
 
 
 def _summarize_release(release: Release, column: Mapping[str, ScenarioStatus], nights: RecentNights) -> ReleaseSummary:
@@ -392,7 +386,8 @@ def _describe_readiness(
         return f"{first.release} is not ready: {', '.join(bad)}{accepted}.{note}"
     if first.nights.unsteady:
         since = f"its last {first.nights.row} nightly runs" if first.nights.row > 1 else "its last nightly run"
-        return f"{first.release} is flaky: it passed {since}, but {first.nights.words}{accepted}.{note}"
+        passed = f"it passed {since}, but " if first.nights.row else ""
+        return f"{first.release} is flaky: {passed}{first.nights.words}{accepted}.{note}"
     were = "was" if len(rows) == 1 else "were"
     return f"{first.release} is ready, based on the {format_count(len(rows), 'module')} that {were} tested{accepted}.{note}"
 

@@ -14,10 +14,11 @@ from msgspec import Struct
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.history.data_model import PastScenario, ResultCell
 from meshkit_chaos.history.overview_table_cells import summarise_as_cell
+from meshkit_chaos.history.timeline import branch_of
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.text_formatting import format_count, format_measured_time
 from meshkit_chaos.trends.display_formats import format_build_name, format_day, format_minute
-from meshkit_chaos.trends.results_by_branch import branch_of, format_branch_name
+from meshkit_chaos.trends.results_by_branch import format_branch_name
 
 MAX_RUN_LINKS: Final = 4
 """The number of runs per result that get their own link, failed runs first.
@@ -144,7 +145,7 @@ def _find_last_passes(results: Sequence[PastScenario]) -> dict[str, str]:
     found: dict[str, str] = {}
     passed: dict[str, str] = {}
     for result in reversed(results):
-        branch = branch_of(result.subject)
+        branch = branch_of(result)
         found[result.invocation] = passed.get(branch, "")
         first = next((run.run for run in result.runs if run.verdict == "pass" and not run.invalidated), "")
         passed[branch] = first or passed.get(branch, "")

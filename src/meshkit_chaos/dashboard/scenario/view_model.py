@@ -26,13 +26,7 @@ from meshkit_chaos.dashboard.scenario.trend_chart import (
     timed_objective_names,
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.side_runs import (
-    EXPERIMENT,
-    OLDER_COMMIT,
-    AncestryCheck,
-    committed_results,
-    unknown_ancestry,
-)
+from meshkit_chaos.dashboard.shared.side_runs import EXPERIMENT, OLDER_COMMIT
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.override_data_model import Override
@@ -40,6 +34,7 @@ from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.injection_window_grouping import describe_offsets, offset_coverage
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_series, deciding_result, prefix_with_cluster
+from meshkit_chaos.history.timeline import AncestryCheck, branch_of, committed_results, find_streak, unknown_ancestry
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
@@ -53,14 +48,8 @@ from meshkit_chaos.trends.lasting_change_summaries import (
     runs_oldest_first,
 )
 from meshkit_chaos.trends.release_grouping import TRUNK, make_branch_ranker
-from meshkit_chaos.trends.results_by_branch import (
-    BranchResults,
-    branch_of,
-    format_branch_name,
-    group_by_branch,
-    run_failure_flags,
-)
-from meshkit_chaos.trends.suspect_builds import find_explaining_change, find_suspect_range
+from meshkit_chaos.trends.results_by_branch import BranchResults, format_branch_name, group_by_branch, run_failure_flags
+from meshkit_chaos.trends.suspect_builds import find_explaining_change
 
 MAX_DRAWN_RUNS: Final = 200
 """The number of newest runs in a chart. Changes and statistics cover all runs."""
@@ -190,8 +179,8 @@ def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, cont
     rank = make_branch_ranker(context.policy)
     counted = [one for one in results if not one.context.is_experiment] or results
     primary, *secondary = group_by_branch(counted, rank)
-    main = branch_of(primary.results[0].subject)
-    relevant = [one for one in results if rank(main) != TRUNK or branch_of(one.subject) == main]
+    main = branch_of(primary.results[0])
+    relevant = [one for one in results if rank(main) != TRUNK or branch_of(one) == main]
     newest = relevant[0]
     deciding = deciding_result(committed_results(relevant, context.is_ancestor) or relevant)
     rest = sorted(secondary, key=lambda one: (_is_passing(one), -one.results[0].at))
@@ -230,7 +219,7 @@ def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, cont
         repeats=describe_repeats(primary.results),
         moments=describe_offsets(primary.results),
         changes=tuple(_build_change_row(one) for one in _order_changes(detected.shifts, deciding)),
-        turn=_describe_good_and_bad_builds(committed_results(results, context.is_ancestor), deciding),
+        turn=_describe_good_and_bad_builds(committed_results(results, context.is_ancestor), deciding, context.is_ancestor),
         quiet="" if detected.shifts else detected.quiet,
         unseen="" if detected.shifts else detected.unseen,
         drawings=_build_objective_sections(
@@ -309,12 +298,14 @@ def _describe_uncounted(newest: PastScenario, deciding: PastScenario | None, con
     return "" if committed_results([newest, deciding], context.is_ancestor)[0] == newest else OLDER_COMMIT
 
 
-def _describe_good_and_bad_builds(results: Sequence[PastScenario], newest: PastScenario | None) -> str:
-    """Name the last good and the first bad build on the newest result's branch. Empty unless that result failed."""
+def _describe_good_and_bad_builds(
+    results: Sequence[PastScenario], newest: PastScenario | None, is_ancestor: AncestryCheck
+) -> str:
+    """Name the last good and the first bad build before the newest result. Empty unless that result failed."""
     if newest is None or newest.verdict != "fail" or newest not in results:
         return ""
-    on_branch = [one for one in results if branch_of(one.subject) == branch_of(newest.subject)]
-    bad, good = find_suspect_range(newest, cluster_series(newest, on_branch))
+    streak = find_streak(newest, cluster_series(newest, results), is_ancestor)
+    bad, good = streak.first_bad, streak.last_good
     return f"last good {_format_build_and_day(good) if good is not None else 'unknown'}, first bad {_format_build_and_day(bad)}"
 
 
