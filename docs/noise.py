@@ -16,12 +16,12 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.evidence_collection import gather_evidence
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.policy_evaluation import decide as gate_decide
 from meshkit_chaos.gate.policy_loader import load_policy, parse_overrides
 from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
+from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, VerdictName
@@ -161,8 +161,7 @@ def _morning(team: Team, night: int, now: int) -> None:
     team.deliver(now)
     team.overrides = _overrides() if night >= 36 else team.overrides
     subject = Subject(pairs=_subject(night))
-    evidence = gather_evidence(team.history, team.policy, subject, now=now)
-    decision = gate_decide(team.policy, evidence, subject=subject, now=now, overrides=team.overrides)
+    decision = evaluate_gate(Sources(team.history, team.policy, subject, now=now), team.overrides)
     known = {"history": team.history, "routing": team.routing, "now": now}
     team.red["gate"] += not decision.open
     team.take(decide_gate(decision, deliveries=team.told, **known))  # type: ignore[arg-type]  # three keywords in one

@@ -106,8 +106,8 @@ def test_a_developers_experiments_bound_no_range(context, expected):
     assert (found.good, found.bad, found.current) == (*expected, not context.ci_run)
 
 
-PARENTS = {"b": "a", "c": "b", "d": "c", "p": "b", "q": "b"}
-"""The main line is a to d, which is checked out. The branches p and q start at b."""
+PARENTS = {"b": "a", "c": "b", "d": "c", "e": "b", "f": "b"}
+"""The main line is a to d, which is checked out. The branches e and f start at b."""
 
 
 def list_ancestors(commit):
@@ -119,9 +119,9 @@ def list_ancestors(commit):
 @pytest.mark.parametrize(
     ("signs", "commits", "branches", "expected"),
     [
-        pytest.param("..x", "bpq", "", ("b", "q", True), id="a sibling passed"),
-        pytest.param(".xx", "bpq", "", ("b", "q", True), id="a sibling failed first"),
-        pytest.param("...x", "abpq", "mmpq", ("b", "q", True), id="a branch's first run failed"),
+        pytest.param("..x", "bef", "", ("b", "f", True), id="a sibling passed"),
+        pytest.param(".xx", "bef", "", ("b", "f", True), id="a sibling failed first"),
+        pytest.param("...x", "abef", "mmpq", ("b", "f", True), id="a branch's first run failed"),
         pytest.param("x..", "dba", "", ("b", "d", True), id="older commits were tried afterwards"),
         pytest.param("x.x.", "bbda", "ppmm", ("a", "d", True), id="the nearest one is flaky"),
         pytest.param(".xx", "cad", "", ("c", "d", True), id="an old failure was fixed"),
@@ -129,13 +129,13 @@ def list_ancestors(commit):
         pytest.param(".x.", "acd", "", ("a", "c", False), id="fixed since"),
         pytest.param(".xx.", "cdab", "", ("c", "d", True), id="an older bug and its fix were tried afterwards"),
         pytest.param(".xx", "cda", "", ("c", "d", True), id="an older bug was tried afterwards"),
-        pytest.param(".x.", "bdp", "", ("b", "d", True), id="another branch passed afterwards"),
-        pytest.param(".x.", "bpq", "", ("b", "p", False), id="the failed commit was replaced"),
+        pytest.param(".x.", "bde", "", ("b", "d", True), id="another branch passed afterwards"),
+        pytest.param(".x.", "bef", "", ("b", "e", False), id="the failed commit was replaced"),
         pytest.param(".x.", "adc", "", ("c", "d", True), id="a closer commit passed afterwards"),
         pytest.param(".xx", "cda", "mm", ("c", "d", True), id="an older bug was tried without a branch"),
         pytest.param(".xx", "cdb", "mmo", ("c", "d", True), id="an older bug was tried on another branch"),
-        pytest.param(".xx", "apb", "mpm", ("a", "b", True), id="a later failure is not checked out"),
-        pytest.param(".x", "db", "", ("d", "b", True), id="only a later commit passed"),
+        pytest.param(".xx", "aeb", "mpm", ("a", "b", True), id="a later failure is not checked out"),
+        pytest.param(".x", "db", "", ("", "b", True), id="only a later commit passed"),
         pytest.param(".x", "yz", "", ("y", "z", True), id="unknown to git"),
     ],
 )
@@ -149,7 +149,7 @@ def test_the_range_follows_the_ancestry(signs, commits, branches, expected, leng
         branch=None,
         list_ancestors=list_ancestors,
     )
-    assert (found.good[0], found.bad[0], found.current) == expected
+    assert (found.good[:1], found.bad[0], found.current) == expected
 
 
 def test_bisect_names_what_it_has_searched_in_vain(tmp_path, monkeypatch):

@@ -15,6 +15,8 @@ from meshkit_chaos.dashboard.cache.background_gate_evaluation import DecisionSna
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
 from meshkit_chaos.dashboard.page_router import Site
+from meshkit_chaos.dashboard.release_readiness.branch_flakiness import summarize_recent_nights
+from meshkit_chaos.dashboard.release_readiness.overridden_failures import Waivers
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.decision_data_model import Decision
@@ -79,6 +81,16 @@ def test_pass_after_alternating_failures_is_flaky() -> None:
     )
     assert "flaky: 2 of its last 5 results failed" in page
     assert "1.4.2 is flaky: it passed its last nightly run, but 2 of its last 5 nightly runs failed." in page
+
+
+def test_a_waived_night_is_not_counted_as_passed() -> None:
+    """The override accepts the last night's failure, but that night did not pass."""
+    results = make_nightly_results("fail", "pass", "fail", "fail")
+    reader = make_history(*results)
+    cells = {one.invocation: reader.cells([one.invocation]) for one in results}
+    waivers = Waivers(in_force={("c0", "leader-killed"): None}, ended={})
+    nights = summarize_recent_nights(reader.invocations(), cells, waivers)
+    assert (nights.row, nights.failed) == (0, 2)
 
 
 def test_single_failure_is_not_called_flaky() -> None:
@@ -293,10 +305,10 @@ def test_a_gate_that_has_not_decided_is_not_open() -> None:
     """With a policy, neither the first page nor the badge is green until the gate has decided that it is open."""
     fine = make_result("pass", modules=("m",))
     made = dataclasses.replace(make_sources(fine, rules=make_policy()), gate=PendingGate())
-    assert "but the gate is still being evaluated" in render_page_text(made, page_url_paths.READINESS)
+    assert "not ready: the gate is still being evaluated" in render_page_text(made, page_url_paths.READINESS)
     assert render_badge_label(made, "release.svg") == "1.4.2: ? the gate is not open"
     unnamed = make_sources(make_result("pass", subject={"version": "1.4.2"}, modules=("m",)), rules=make_policy())
-    assert "but the gate has made no decision" in render_page_text(unnamed, page_url_paths.READINESS)
+    assert "not ready: the gate has made no decision" in render_page_text(unnamed, page_url_paths.READINESS)
     assert render_badge_label(unnamed, "release.svg") == "1.4.2: ? the gate is not open"
     for one in (made, unnamed):
         assert "#sign-pass" not in (Site(one).page(page_url_paths.READINESS) or "").partition("<h1>")[2].partition("</h1>")[0]

@@ -424,4 +424,4 @@ def test_nothing_is_ready_while_the_gate_is_closed() -> None:
     assert "BLOCKED" in extract_main_text(shown)
     heading = shown.partition("<h1>")[2].partition("</h1>")[0]
     assert "sign-pass" not in heading
-    assert "No test result blocks 1.4.2, but the gate is closed." in extract_main_text(shown)
+    assert "1.4.2 is not ready: the gate is closed." in extract_main_text(shown)

@@ -22,11 +22,9 @@ from history_builder import (
 from in_process_cli import command
 from life_model import MESH, SCENARIO, SCENARIOS
 from life_oracle import Scenario
-from meshkit_chaos.gate.evidence_collection import MAX_EARLIER_RESULTS
-from meshkit_chaos.gate.scenario_filter_by_branch import MAX_SEARCHED_INVOCATIONS
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.gate import policy_and_override_reading
+from meshkit_chaos.gate import sources, stored_records
 from meshkit_chaos.gate.history_window import pass_window
 from meshkit_chaos.gate.policy_data_model import FailureLimit, Policy, Requirement
 from meshkit_chaos.history import old_passes
@@ -227,9 +225,8 @@ def test_partial_and_full_pulls_give_the_same_decisions(nights, recorded, seed):
 def test_enough_results_are_pulled_for_every_reader():
     """The history cannot import the limits of the gate and the notifications, so it repeats them."""
     assert max(TOTAL_RESULT_LIMIT, BRANCH_RESULT_LIMIT) <= old_passes.NEWEST_RESULTS
-    assert 2 * MAX_EARLIER_RESULTS <= old_passes.EARLIER_RESULTS
-    assert MAX_SEARCHED_INVOCATIONS <= old_passes.NEWEST_ON_BRANCH
-    assert policy_and_override_reading._RECENT_COMMITS <= old_passes.NEWEST_COMMITS
+    assert stored_records._MAX_SEARCHED <= old_passes.NEWEST_ON_BRANCH
+    assert sources._RECENT_COMMITS <= old_passes.NEWEST_COMMITS
 
 
 @pytest.mark.parametrize(

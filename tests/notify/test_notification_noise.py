@@ -29,7 +29,7 @@ def test_every_cause_is_reported_once(team: Team) -> None:
     named = {cause.scenario for one in begun for cause in one.causes if cause.scenario}
     assert {one.scenario for one in team.failures if one.verdict == "fail"} <= named
     titles = [one.message.title for one in begun]
-    for words in ("8 scenarios, one cause: module leadership: missed", "24 scenarios, one cause: environment lab-3"):
+    for words in ("8 scenarios, indicator ", "24 scenarios, environment lab-3"):
         assert sum(words in title for title in titles) == 1
     assert sum("leadership-3, recover" in title for title in titles) == 1
     assert sum("replication-1, recover" in title for title in titles) == 1

@@ -9,9 +9,9 @@ from msgspec import json, structs
 from notification_simulator import DAY, START, NotifySimulator, ScenarioSpec, make_past_scenario, make_routing, occasions
 
 from meshkit_chaos.history.data_model import RunContext
-from meshkit_chaos.history.timeline import is_same_build
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.notify.delivery_types import NotifyAction
+from meshkit_chaos.notify.recurring_failure_history import find_later_pass
 
 NIGHTLY = "nightly: {trigger: nightly}"
 FAILS = ScenarioSpec("leader-killed", "fail")
@@ -208,28 +208,20 @@ def test_pass_of_the_failed_build_is_reported_as_same_build(golden) -> None:
 
 
 @pytest.mark.parametrize(
-    ("commit", "settings", "digest", "same"),
-    [
-        ("c0ffee0", "s", "aaa", True),
-        ("f1xed00", "s", "aaa", False),
-        ("c0ffee0", "t", "aaa", False),
-        ("c0ffee0", "s", "bbb", False),
-    ],
-    ids=["a rerun", "a commit that may fix a configuration file", "another environment file", "another binary"],
+    ("commit", "settings", "files", "same"),
+    [("c0ffee0", "s", "a", True), ("f1xed00", "s", "a", True), ("f1xed00", "s", "b", False), ("c0ffee0", "t", "a", False)],
+    ids=["a rerun", "an empty commit", "a commit that may fix a configuration file", "another environment file"],
 )
-def test_configuration_fix_is_not_treated_as_flakiness(commit, settings, digest, same) -> None:
-    """Only an exact rerun counts as the same build, also for a third-party server that is not a declared
-    binary of the build.
-    """
+def test_configuration_fix_is_not_treated_as_flakiness(commit, settings, files, same) -> None:
+    """A later pass shows flakiness only if it tested the same system with the same settings."""
 
-    def tested(shown, commit, settings, digest):
-        one = make_past_scenario(shown, invocation=shown.verdict, at=START, subject={"commit": commit})
-        runs = tuple(structs.replace(run, binaries={"node-1": digest}) for run in one.runs)
-        return structs.replace(one, runs=runs, context=RunContext(settings=settings))
+    def tested(shown, at, commit, settings, files):
+        one = make_past_scenario(shown, invocation=shown.verdict, at=at, subject={"commit": commit})
+        system = {"settings": settings, "inputs": "i", "files": files, "programs": ""}
+        return structs.replace(one, context=RunContext(settings=settings, system=system))
 
-    configured = (structs.replace(tested(FAILS, "c0ffee0", "s", "aaa"), context=RunContext(named_files=one)) for one in "ab")
-    assert not is_same_build(*configured)
-    assert is_same_build(tested(FAILS, "c0ffee0", "s", "aaa"), tested(PASSES, commit, settings, digest)) == same
+    later = find_later_pass(tested(FAILS, START, "c0ffee0", "s", "a"), [tested(PASSES, START + DAY, commit, settings, files)])
+    assert (later is not None) == same
 
 
 BROKEN_PERIODS = (

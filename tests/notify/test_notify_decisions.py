@@ -191,7 +191,7 @@ def test_scenario_without_a_result_is_not_a_pass(golden) -> None:
     assert next(one.message.title for one in actions if one.occasion == "first-failure") == golden
 
 
-def test_many_failures_in_one_module_are_one_storm_message(golden) -> None:
+def test_many_failures_of_one_indicator_are_one_storm_message(golden) -> None:
     """A storm has one thread and one ticket. Its scenarios open no others, and it recovers when all of them pass."""
     world = NotifySimulator(make_routing("{close_after: 1}"))
     storm = [ScenarioSpec(f"leader-{number}", "fail") for number in range(14)]
@@ -228,16 +228,33 @@ def test_storm_counts_scenarios_that_other_jobs_run(verdict) -> None:
     assert ("recovered" in occasions(world.night(11, *map(ScenarioSpec, "ab")))) == (verdict == "pass")
 
 
-def test_storm_is_grouped_by_what_its_causes_share(golden) -> None:
-    """Failures are grouped by module, then by indicator, then by environment if most scenarios there fail."""
+def test_failures_share_a_ticket_only_if_they_share_a_cause() -> None:
+    """Missed objectives are grouped by indicator, and results without a verdict by environment. A module groups nothing."""
     by_indicator = [ScenarioSpec(f"s{number}", "fail", module=f"m{number}", indicator="lag") for number in range(3)]
-    other = [ScenarioSpec(f"ok{number}") for number in range(9)]
-    assert "indicator lag" in NotifySimulator().night(0, *by_indicator, *other)[0].message.title
-    alone = [ScenarioSpec(f"s{number}", "fail", module=f"m{number}", indicator=f"i{number}") for number in range(3)]
-    assert occasions(NotifySimulator().night(0, *alone, *other)) == ["first-failure"] * 3 + ["summary"]
-    assert "environment lab-1" in NotifySimulator().night(0, *alone)[0].message.title
-    many = [ScenarioSpec(f"s{number}", "fail", module=f"m{number // 3}") for number in range(9)]
-    assert NotifySimulator().night(0, *many)[0].message.title == golden
+    assert [one.causes[0].shared for one in NotifySimulator().night(0, *by_indicator) if one.ticket] == ["indicator lag"] * 2
+    by_module = [ScenarioSpec(f"s{number}", "fail", indicator=f"i{number}") for number in range(3)]
+    assert occasions(NotifySimulator().night(0, *by_module), "issues") == ["first-failure"] * 3
+    invalid = NotifySimulator(make_routing("{unproven_after: 1}")).night(
+        0, *(replace(one, verdict="invalid") for one in by_module)
+    )
+    assert [one.causes[0].shared for one in invalid if one.channel == "issues"] == ["environment lab-1"]
+
+
+@pytest.mark.parametrize("shared", ["module leadership", "environment lab-1"])
+def test_an_open_group_of_an_earlier_release_is_continued_and_closed(shared) -> None:
+    """Its scenarios get no second ticket, and an unrelated failure no longer joins it."""
+    world = NotifySimulator(make_routing("{close_after: 1}"))
+    failing = [ScenarioSpec(name, "fail") for name in "abc"]
+    world.night(0, *failing)
+    (ticket,) = world.sent("issues")
+    causes = (structs.replace(ticket.causes[0], shared=shared), *ticket.causes[1:])
+    world.told = [
+        structs.replace(one, action=structs.replace(ticket, causes=causes)) for one in world.told if one.action == ticket
+    ]
+    sent = [one for one in world.night(1, *failing, ScenarioSpec("d", "fail", indicator="lag")) if one.channel == "issues"]
+    assert {(one.occasion, one.thread == ticket.thread) for one in sent} == {("still-failing", True), ("first-failure", False)}
+    sent = [one for one in world.night(2, *map(ScenarioSpec, "abc")) if one.channel == "issues"]
+    assert [(one.occasion, one.thread) for one in sent] == [("recovered", ticket.thread)]
 
 
 def test_dirty_environment_is_reported_at_once() -> None:
@@ -363,8 +380,8 @@ def test_routes_match_names_despite_case_and_unicode_form(owner: str) -> None:
     assert occasions(sent)[0] == occasions(sent, "issues")[0] == "first-failure"
 
 
-def test_storm_groups_different_spellings_of_a_module() -> None:
-    """Three causes whose module is spelt differently form one storm, which mentions its owner once."""
+def test_storm_mentions_different_spellings_of_an_owner_once() -> None:
+    """Three causes whose owner is spelt differently form one storm, which mentions that owner once."""
     spelt = [("leadership", "Mesh Team"), ("Leadership", "mesh team"), ("LEADERSHIP", "MESH\N{NO-BREAK SPACE}TEAM")]
     shown = [ScenarioSpec(f"s{number}", "fail", module=module, owner=owner) for number, (module, owner) in enumerate(spelt)]
     storm, _summary = NotifySimulator(make_routing(routes="[{id: all, to: [chat]}]")).night(0, *shown)

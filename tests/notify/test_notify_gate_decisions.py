@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from gate_builders import HOUR, NOW, make_decision, make_history, make_overrides, make_result
 from msgspec import structs
-from notification_simulator import DAY, NotifySimulator, make_routing, occasions
+from notification_simulator import DAY, NotifySimulator, ScenarioSpec, make_routing, occasions
 
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_data_model import Nightly
@@ -16,6 +16,7 @@ from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide
 from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly, describe_nightly_status
 from meshkit_chaos.notify.outbox import DROPPED
 from meshkit_chaos.notify.rate_limits import Slot, admit
+from meshkit_chaos.notify.result_notification_decisions import decide_notifications
 from meshkit_chaos.notify.sender_protocol import RateLimit
 from meshkit_chaos.slo import Duration
 
@@ -25,7 +26,7 @@ overrides:
      accept: {within: 9s}, reason: fixed in 1.4.3, ticket: MESH-1, author: ann, approver: bo,
      created: "2026-11-20", expires: "2026-11-27"}
 """
-BLOCKED = make_decision(make_history(make_result("fail"), make_result("pass", hours=30)))
+BLOCKED = make_decision(make_history(make_result("fail"), make_result("pass", hours=30, commit="900d")))
 UNPROVEN = make_decision(make_history())
 OPEN = make_decision(make_history(make_result("pass")))
 
@@ -38,6 +39,17 @@ def notify_gate(world: NotifySimulator, decision: Decision, *, days: float = 0) 
     world.take(actions)
     world.deliver(now)
     return actions
+
+
+def test_sending_a_night_again_without_the_decision_keeps_its_summary() -> None:
+    """The summary with the gate's state is not replaced by one without it."""
+    world = NotifySimulator()
+    night = world.came(0, ScenarioSpec("leader-killed"), commit="c0ffee")
+    known = {"history": world.history, "routing": world.routing, "now": NOW}
+    (summary,) = decide_notifications(*night, deliveries=(), decisions=[BLOCKED], **known)
+    assert summary.message.tone == "bad"
+    world.take([summary])
+    assert decide_notifications(*night, deliveries=world.told, **known) == ()
 
 
 def test_closed_gate_is_reported_once_with_its_remedy() -> None:

@@ -47,13 +47,15 @@ def build_repro_command(result: PastScenario, cause: Cause, clone: FreshClone = 
 def list_ticket_commands(result: PastScenario, cause: Cause, onset: FailureOnset, clone: FreshClone) -> list[str]:
     """Return the commands that check out a failing commit, reproduce its failure, and find the commit that caused it.
 
-    A bisection needs a failure and a last good commit. ``run --build`` makes its own checkout.
+    A bisection needs a failure, a last good commit and an environment that deploys builds. ``run --build`` makes its own
+    checkout.
     """
     commit = commit_hash_of(result)
     commands = [f"git checkout --detach {commit}"] if commit and not clone.lacks_scenarios else []
     commands.append(build_repro_command(result, cause, clone))
     good, bad = commit_hash_of(onset.last_good) if onset.last_good else "", commit_hash_of(onset.first_bad)
-    if result.verdict == "fail" and good and bad:
+    can_deploy = not result.simulated and result.context.unconfirmed != "running-system"
+    if result.verdict == "fail" and good and bad and can_deploy:
         commands += ["meshkit-chaos history pull"] if clone.lacks_history else []
         commands.append(_format_bisect(result, cause, good=good, bad=bad))
     return commands

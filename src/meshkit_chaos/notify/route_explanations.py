@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from msgspec import Struct
 
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
-from meshkit_chaos.history.timeline import AncestryCheck
+from meshkit_chaos.history.timeline import AncestryCheck, unknown_ancestry
 from meshkit_chaos.notify.delivery_types import Occasion
 from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.notify.recurring_failure_history import CauseHistory, find_occurrences, has_labels, load_cause_history
@@ -42,7 +42,7 @@ def explain_routing(
     *,
     history: HistoryReader,
     routing: Routing,
-    is_ancestor: AncestryCheck | None = None,
+    is_ancestor: AncestryCheck = unknown_ancestry,
     jobs: ProjectJobs = NO_JOBS,
 ) -> tuple[ExplainedEvent, ...]:
     """Match every route against an invocation's events (dirty environments, failures, summary), as if all were new."""

@@ -67,7 +67,8 @@ def test_shift_with_setting_change_blames_no_build(golden) -> None:
 
 def test_first_failure_after_setting_change_blames_no_build(golden) -> None:
     """One failure cannot show a lasting change, but a changed setting is still reported. Otherwise there is no explanation."""
-    old = [structs.replace(make_result_with_plan("a"), at=at, invocation=f"I{at}") for at in (2, 1)]
+    subject = {"commit": "900d", "branch": "main"}
+    old = [structs.replace(make_result_with_plan("a"), at=at, invocation=f"I{at}", subject=subject) for at in (2, 1)]
     failed = structs.replace(make_result("fail", runs=(structs.replace(make_run("fail"), plan_digest="b", tool="1.0"),)), at=3)
     found = explain_failure([failed, *old], branch="main", compare="https://forge/{last}...{first}")
     assert found is not None

@@ -90,7 +90,7 @@ def test_a_release_is_not_ready_if_the_gate_is_open_only_for_a_later_build():
     twice = (make_run("pass"), make_run("pass", 2))
     sources = make_sources(ran("pass", 4, RELEASE), ran("pass", 1, NEWEST, runs=twice), policy=policy)
     assert sources.decision().open
-    assert "No test result blocks 1.3.0, but the gate is closed." in page_text(sources)
+    assert "1.3.0 is not ready: the gate is closed." in page_text(sources)
     assert badge_label(sources) == badge_label(sources, "release.svg") == "1.3.0: ? the gate is not open"
 
 
