@@ -65,7 +65,7 @@ def test_a_side_run_that_fails_is_no_regression(tmp_path, monkeypatch, late_run)
         Path("mesh.yaml").write_text(MESH % SLOW)
         imported_run()
     readiness, scenario = export_pages()
-    assert ("main is not ready" in readiness, "first bad" in scenario) == (False, False)
+    assert ("Regressed: failed" in readiness, "first bad" in scenario) == (False, False)
     assert ("fails 1 in 2" in scenario) == (late_run == "an older commit")
     assert all(re.search(f"a newer run (of|with) {late_run}", page) for page in (readiness, scenario))
 

@@ -200,7 +200,7 @@ def test_old_results_that_close_the_gate_are_pulled(nights, recorded, kind, opti
     pull_into("job", "--since", "2d")
     assert decide("job", commit)[0] == 0
     assert nights[-1] not in pull_into("job", "--passes-since", "30d", *options)
-    assert decide("job", commit)[0] == (1 if kind == "fail" else 2)
+    assert decide("job", commit)[0] == (2 if kind == "other" else 1)
 
 
 @pytest.mark.slow

@@ -140,6 +140,8 @@ def find_streak(
         for earlier in ordered[ordered.index(result) + 1 :]:
             verdict = _verdict_of(earlier, objective)
             if verdict == "pass" and not _is_luck(earlier, failed):
+                # An undecided run of the good commit may only have been interrupted.
+                bad = [one for one in bad if one is result or not _have_same_commit(one, earlier)]
                 return Streak(bad[-1], earlier, len(bad))
             if verdict == "fail" or (verdict != "pass" and result.verdict != "fail"):
                 bad.append(earlier)
@@ -164,8 +166,14 @@ def _list_lines(
         yield ancestors
     known = {one.invocation for one in ancestors}
     rest = [one for one in results if one.invocation in known or not precedes(result, one, is_ancestor)]
-    yield [one for one in rest if branch_of(one) == branch]
-    yield [one for one in rest if branch_of(one) in (branch, "", *TRUNK_NAMES)]
+    yield _by_first_result([one for one in rest if branch_of(one) == branch])
+    yield _by_first_result([one for one in rest if branch_of(one) in (branch, "", *TRUNK_NAMES)])
+
+
+def _by_first_result(results: Sequence[PastScenario]) -> list[PastScenario]:
+    """Order the commits by their first results, so that a rerun does not make a commit newer. Both lists are newest first."""
+    first = {one.subject["commit"]: one.at for one in results if one.subject.get("commit")}
+    return sorted(results, key=lambda one: first.get(one.subject.get("commit", ""), one.at), reverse=True)
 
 
 def _verdict_of(result: PastScenario, objective: str) -> VerdictName:
