@@ -32,7 +32,7 @@ def make_cluster_history(signs: str, *, clusters: int = 3, strikes: int = 1, nam
 
     def one(night: int, cluster: int) -> PastScenario:
         verdict: VerdictName = "fail" if signs[night] == "x" and not cluster else "pass"
-        injection = {"prefix": f"N{night}C{cluster}x", "spread": 10 * SECOND}
+        injection = {"prefix": f"N{night}C{cluster}x", "spread": 10 * SECOND, "binaries": {"node-1": "cba"[night] * 3}}
         runs = tuple(
             make_run(verdict, number, moment=SECOND + number, **injection) for number in range(1 if cluster else strikes)
         )
