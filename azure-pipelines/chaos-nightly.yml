@@ -6,9 +6,27 @@ schedules: [{cron: "17 2 * * *", branches: {include: [main]}, always: "true"}]
 variables:
   chaosNight: $[counter('nights', 1)] # Gives each nightly run different injection offsets.
 jobs:
-  - job: chaos_1
+  - job: start # Looks up the series of passes that the gate requires after a recent failure.
+    continueOnError: "true"
     pool: {vmImage: ubuntu-24.04}
-    timeoutInMinutes: "60"
+    timeoutInMinutes: "30"
+    steps:
+      - template: chaos-setup.yml
+      - bash: exec meshkit-chaos ci start --trusted-branch main
+        displayName: Look up the open series
+        env:
+          CHAOS_HISTORY: $(chaosHistory)
+          SYSTEM_ACCESSTOKEN: $(System.AccessToken)
+          CHAOS_GIT_TOKEN: $(CHAOS_GIT_TOKEN)
+      - publish: chaos-start
+        artifact: chaos-start-$(System.StageAttempt)-$(System.JobAttempt)
+        condition: always()
+
+  - job: chaos_1
+    dependsOn: start
+    condition: not(canceled())
+    pool: {vmImage: ubuntu-24.04}
+    timeoutInMinutes: "90"
     steps:
       - template: chaos-run-steps.yml
         parameters:
@@ -18,8 +36,10 @@ jobs:
           artifact: chaos-results-1
 
   - job: chaos_2
+    dependsOn: start
+    condition: not(canceled())
     pool: {vmImage: ubuntu-24.04}
-    timeoutInMinutes: "60"
+    timeoutInMinutes: "90"
     steps:
       - template: chaos-run-steps.yml
         parameters:

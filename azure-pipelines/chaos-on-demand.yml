@@ -2,24 +2,29 @@
 trigger: none
 pr: none
 parameters: # Azure requires a value for each parameter, so a single space stands for none.
+  - {name: build, type: string, default: " ", displayName: A commit to test as the release gate requires. Its results are kept.}
   - {name: scenarios, type: string, default: " ", displayName: "Scenario ids or globs, separated by spaces (default: all)"}
-  - {name: environment, type: string, default: "src/meshkit_chaos/demo/etcd-lab.yaml", values: ["src/meshkit_chaos/demo/etcd-lab.yaml"]}
+  - {name: environment, type: string, default: (default), values: ["(default)", "src/meshkit_chaos/demo/etcd-lab.yaml"], displayName: "Where to run (default: the first, or all with build)"}
   - {name: repeats, type: string, default: " ", displayName: The maximum number of runs per scenario}
   - {name: seed, type: string, default: " ", displayName: "The seed (default: random)"}
   - {name: keep, type: string, default: "no", values: ["no", "yes"], displayName: "Count the results for the release gate, pass or fail"}
 jobs:
   - job: chaos
     pool: {vmImage: ubuntu-24.04}
-    timeoutInMinutes: "60"
+    timeoutInMinutes: "120"
     steps:
       - template: chaos-run-steps.yml
         parameters:
-          environment: ${{ parameters.environment }}
+          ${{ if ne(parameters.environment, '(default)') }}:
+            environment: ${{ parameters.environment }}
+          ${{ if and(eq(parameters.environment, '(default)'), eq(trim(parameters.build), '')) }}:
+            environment: "src/meshkit_chaos/demo/etcd-lab.yaml"
+          build: ${{ parameters.build }}
           scenarios: ${{ parameters.scenarios }}
           repeats: ${{ parameters.repeats }}
           seed: ${{ parameters.seed }}
 
-  - ${{ if eq(parameters.keep, 'yes') }}:
+  - ${{ if or(eq(parameters.keep, 'yes'), ne(trim(parameters.build), '')) }}:
       - job: report # This job may write, so it never runs the code under test.
         dependsOn: chaos
         condition: always()

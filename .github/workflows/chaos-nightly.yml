@@ -6,8 +6,27 @@ on:
   workflow_dispatch: {}
 permissions: {}
 jobs:
+  start: # Looks up the series of passes that the gate requires after a recent failure.
+    continue-on-error: true
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions: {contents: read}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: {ref: main, persist-credentials: false}
+      - uses: ./.github/actions/chaos-setup
+      - run: meshkit-chaos ci start --trusted-branch main
+        env:
+          GITHUB_TOKEN: ${{ github.token }}
+          CHAOS_HISTORY: ${{ vars.CHAOS_HISTORY }}
+      - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
+        if: always()
+        with: {name: "chaos-start-${{ github.run_attempt }}", path: chaos-start, if-no-files-found: error}
+
   chaos:
-    timeout-minutes: 60
+    needs: start
+    if: ${{ !cancelled() }}
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
@@ -22,7 +41,10 @@ jobs:
         with: {persist-credentials: false}
       - uses: ./.github/actions/chaos-setup
       - uses: ./.github/actions/chaos-prepare
-      - run: exec meshkit-chaos ci run --trusted-branch main
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with: {pattern: chaos-start-*, path: chaos-start}
+        continue-on-error: true
+      - run: exec meshkit-chaos ci run --trusted-branch main --time-limit 60m
         env: {CHAOS_SHARD: "${{ matrix.shard }}"}
       - run: exec meshkit-chaos ci recover
         if: always()

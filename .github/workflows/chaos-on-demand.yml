@@ -3,15 +3,16 @@ name: chaos-on-demand
 on:
   workflow_dispatch:
     inputs:
+      build: {type: string, description: "A commit to test as the release gate requires. Its results are kept."}
       scenarios: {type: string, description: "Scenario ids or globs, separated by spaces (default: all)"}
-      environment: {type: choice, description: Where to run, options: ["src/meshkit_chaos/demo/etcd-lab.yaml"], default: "src/meshkit_chaos/demo/etcd-lab.yaml"}
+      environment: {type: choice, description: "Where to run (default: the first, or all with build)", options: ["(default)", "src/meshkit_chaos/demo/etcd-lab.yaml"], default: "(default)"}
       repeats: {type: string, description: The maximum number of runs per scenario}
       seed: {type: string, description: "The seed (default: random)"}
       keep: {type: boolean, description: "Count the results for the release gate, pass or fail", default: false}
 permissions: {}
 jobs:
   chaos:
-    timeout-minutes: 60
+    timeout-minutes: 120
     runs-on: ubuntu-24.04
     concurrency: {group: chaos-run, queue: max}
     permissions: {contents: read}
@@ -22,10 +23,12 @@ jobs:
       - uses: ./.github/actions/chaos-prepare
       - run: exec meshkit-chaos ci run --trusted-branch main --trigger on-demand
         env:
+          CHAOS_BUILD: ${{ inputs.build }}
           CHAOS_SCENARIOS: ${{ inputs.scenarios }}
           CHAOS_REPEAT: ${{ inputs.repeats }}
           CHAOS_SEED: ${{ inputs.seed }}
-          CHAOS_ENVIRONMENT: ${{ inputs.environment }}
+          CHAOS_ENVIRONMENT: ${{ inputs.environment != '(default)' && inputs.environment || inputs.build == '' && 'src/meshkit_chaos/demo/etcd-lab.yaml' || '' }}
+          CHAOS_GIT_TOKEN: ${{ github.token }}
       - run: exec meshkit-chaos ci recover
         if: always()
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
@@ -34,7 +37,7 @@ jobs:
 
   report:
     needs: chaos
-    if: always() && inputs.keep
+    if: always() && (inputs.keep || inputs.build != '')
     concurrency: {group: chaos-tell, queue: max}
     runs-on: ubuntu-24.04
     timeout-minutes: 30

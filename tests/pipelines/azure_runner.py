@@ -16,15 +16,13 @@ import sysconfig
 import xml.etree.ElementTree as ET
 from dataclasses import dataclass, field
 from functools import reduce
-from operator import getitem
+from operator import and_, eq, getitem, ne, or_
 from pathlib import Path
 from typing import Any
 
 from shipped_pipelines import parse_pipeline_yaml
 
 _PARAMETER = re.compile(r"\$\{\{ parameters\.([\w.]+) \}\}")
-_IF_BLANK = re.compile(r"\$\{\{ if (eq|ne)\(trim\(parameters\.(\w+)\), ''\) \}\}")
-_IF_EQUALS = re.compile(r"\$\{\{ if (eq|ne)\(parameters\.(\w+), '([\w-]+)'\) \}\}")
 _EACH = re.compile(r"\$\{\{ each variable in parameters\.(\w+) \}\}")
 _COUNTER = re.compile(r"\$\[counter\('\w+', 1\)\]")
 _SECRETS = ("System.AccessToken", "GITHUB_TOKEN")
@@ -85,7 +83,8 @@ class Agent:
         for job in self._expanded(_substitute_parameters(pipeline["jobs"], values), "jobs"):
             needs = [job["dependsOn"]] if isinstance(job.get("dependsOn"), str) else job.get("dependsOn", [])
             failed = any(need not in jobs or jobs[need].result == "Failed" for need in needs)
-            if not {"succeeded()": not failed, "failed()": failed, "always()": True}[job.get("condition", "succeeded()")]:
+            conditions = {"succeeded()": not failed, "failed()": failed, "always()": True, "not(canceled())": True}
+            if not conditions[job.get("condition", "succeeded()")]:
                 continue
             name = job["job"] if "job" in job else job["deployment"]
             if again and again[name].result == "Succeeded" and all(jobs[need] is again[need] for need in needs):
@@ -122,6 +121,7 @@ class Agent:
         common = dict(self.variables)
         attempts = {"System.StageAttempt": str(self.attempt), "System.JobAttempt": str(self.attempt)}
         self.variables |= {"Pipeline.Workspace": str(work.parent), "Agent.TempDirectory": str(temporary), **attempts, **own}
+        self.variables["System.DefaultWorkingDirectory"] = str(work)
         secret = {*_SECRETS, *(key for group in self.groups.values() for key in group)}
         environment = {
             "TF_BUILD": "True",
@@ -136,7 +136,7 @@ class Agent:
                 continue
             name = step.get("displayName") or step.get("task") or next(iter(step))
             ran.steps.append(name)
-            if not self._step(step, work, environment, ran):
+            if not self._step(step, work, environment, ran) and step.get("continueOnError") != "true":
                 ran.result = "Failed"
                 ran.failed.append(name)
         self.variables = common
@@ -246,11 +246,10 @@ def _expand_list_item(value: Any, parameters: dict[str, str]) -> list[Any]:
 
 
 def _evaluate_expression(expression: str, parameters: dict[str, str]) -> bool:
-    if word := _IF_EQUALS.fullmatch(expression):
-        return (parameters[word[2]] == word[3]) is (word[1] == "eq")
-    blank_check = _IF_BLANK.fullmatch(expression)
-    assert blank_check, f"this runner does not know the expression {expression}"
-    return (parameters[blank_check[2]].strip() == "") is (blank_check[1] == "eq")
+    """Evaluate ``${{ if … }}`` by translating it to Python."""
+    code = re.sub(r"parameters\.(\w+)", lambda found: repr(parameters[found[1]]), expression.removeprefix("${{ if ")[:-2])
+    functions = {"eq_": eq, "ne_": ne, "and_": and_, "or_": or_, "trim_": str.strip, "__builtins__": {}}
+    return eval(re.sub(r"\b(eq|ne|and|or|trim)\(", r"\1_(", code), functions)
 
 
 def _run_command(command: list[str], work: Path, environment: dict[str, str], ran: AzureJobResult) -> bool:

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.campaign.invocation_event_log import LOG
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.job_context import JobContext, with_tested_commit
 from meshkit_chaos.ci.job_variables import GIT_TOKEN, changed_variables, remove_secret_files, secret_files
 from meshkit_chaos.ci.results_directory import find_unfinished, finish_results, start_results
+from meshkit_chaos.ci.series import plan_series, read_series, select_series
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
@@ -23,8 +26,10 @@ from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_
 from meshkit_chaos.input_files import load_scenarios_alone, named_environment_file, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.settings import Cluster, ProjectSettings
+from meshkit_chaos.slo import Duration
 
 _DAY_NS: Final = 86_400 * 10**9
+DEFAULT_TIME_LIMIT: Final = Duration.parse("1h")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,6 +59,7 @@ class RunRequest:
     native: bool = False
     deployed: bool = False
     allow_commands: bool = False
+    time_limit: Duration = DEFAULT_TIME_LIMIT
 
 
 def select_targets(project: ProjectSettings, environment: str | None, cluster: str | None) -> list[Target]:
@@ -85,25 +91,68 @@ def unprivileged(project: ProjectSettings) -> Iterator[None]:
 def run_scenario_files(
     steps: Steps, job: JobContext, project: ProjectSettings, targets: list[Target], request: RunRequest
 ) -> None:
-    """Run the selected scenarios of every file on every target. A signal or a failed rollback ends the job."""
-    job = with_tested_commit(job)
-    request = replace(request, trigger=request.trigger or ("on-demand" if request.scenarios else job.trigger))
+    """Run the selected scenarios of every file on every target, and then the gate's open series.
+
+    A signal or a failed rollback ends the job.
+    """
+    job, deadline = with_tested_commit(job), SystemClock().monotonic_ns() + request.time_limit.ns
+    trigger = request.trigger or ("on-demand" if request.scenarios else job.trigger)
+    request = replace(request, trigger=trigger, deployed=request.deployed or project.deployed)
     selections = select_by_file(project, request)
     built: dict[str, Path | None] = {}
+    finished: list[tuple[Target, str, list[str], Path]] = []
     for target in targets:
         for file, selection in selections.items():
             environment = target.environment_of(file)
             if request.native and environment not in built and not steps.stopped:
                 built[environment] = build_and_keep(steps, environment, taken=built.values())
-            if steps.stopped or steps.exit_code == EnvironmentDirty.exit_code:
-                logger.warning(f"the job ends early, so {file} was not run")
-                steps.record(CannotRun.exit_code)
+            if ends_early(steps, file):
                 return
-            with secret_files(target.cluster):
-                out = start_results(job, target.cluster.id if target.cluster else Path(environment).stem, Path(file).stem)
-                places = options(file=file, env=target.environment, built=built.get(environment), out=out)
-                steps.run("run", *places, *_run_options(job, project, target, request), *selection)
-                finish_results(steps, job, out, allow_commands=request.allow_commands)
+            common = [*options(built=built.get(environment)), *label_options(job, target, request)]
+            words = (*common, *_timing_options(job, project, request), *selection)
+            _, out = run_file(steps, job, target, file, words, allow_commands=request.allow_commands)
+            finished.append((target, file, common, out))
+    _run_series(steps, job, finished, request, deadline)
+
+
+def _run_series(
+    steps: Steps, job: JobContext, finished: list[tuple[Target, str, list[str], Path]], request: RunRequest, deadline: int
+) -> None:
+    """Continue each finished ``run`` command, given as its target, file, options and results, with the series of its passes."""
+    left = list(read_series(job.commit))
+    for target, file, common, out in finished:
+        if not left or not (out / LOG).exists():
+            continue
+        results = read_results(out)
+        matching = select_series(left, results, target.environment_of(file))
+        left = [one for one in left if one not in matching]
+        for series in {one.scenario: one for one in reversed(matching)}.values():  # the longest one covers the others
+            for timing in plan_series(series, results, deadline=deadline, retries=request.retries):
+                if ends_early(steps, file):
+                    return
+                words = (*common, *timing, series.scenario)
+                if run_file(steps, job, target, file, words, allow_commands=request.allow_commands)[0]:
+                    break
+
+
+def ends_early(steps: Steps, file: str) -> bool:
+    """Return whether a signal or a failed rollback prevents the next run. If so, the job fails."""
+    if ends := steps.stopped or steps.exit_code == EnvironmentDirty.exit_code:
+        logger.warning(f"the job ends early, so {file} was not run")
+        steps.record(CannotRun.exit_code)
+    return ends
+
+
+def run_file(
+    steps: Steps, job: JobContext, target: Target, file: str, words: Sequence[str], *, allow_commands: bool
+) -> tuple[int, Path]:
+    """Run a scenario file with further arguments, roll back and publish. Return the exit code and the results directory."""
+    environment = target.environment_of(file) if Path(file).is_file() else target.environment  # with --build, it may be gone
+    with secret_files(target.cluster):
+        out = start_results(job, target.cluster.id if target.cluster else Path(environment).stem, Path(file).stem)
+        code = steps.run("run", *options(file=file, env=target.environment, out=out), *words)
+        finish_results(steps, job, out, allow_commands=allow_commands)
+    return code, out
 
 
 def recover_job(steps: Steps, job: JobContext, *, allow_commands: bool) -> None:
@@ -125,24 +174,30 @@ def recover_environments(steps: Steps, project: ProjectSettings, targets: list[T
                 steps.run("recover", environment, *options(wait="30m", allow_commands=allow_commands))
 
 
-def _run_options(job: JobContext, project: ProjectSettings, target: Target, request: RunRequest) -> list[str]:
-    """Return the options of ``run`` that label the build and choose the injection times."""
-    full = request.trigger not in ("on-demand", "pull-request")
+def label_options(job: JobContext, target: Target, request: RunRequest) -> list[str]:
+    """Return the options that all ``run`` commands on a target share, such as the labels of the build."""
     labels = {"commit": job.commit, "branch": job.branch, "tag": job.tag, "trigger": request.trigger}
     labels["cluster"] = target.cluster.id if target.cluster else ""
+    return options(
+        subject=[f"{key}={value}" for key, value in labels.items() if value],
+        retries=request.retries,
+        deployed=request.deployed,
+        detected=not request.deployed,
+        allow_commands=request.allow_commands,
+    )
+
+
+def _timing_options(job: JobContext, project: ProjectSettings, request: RunRequest) -> list[str]:
+    """Return the options of ``run`` that choose the injection times and the number of runs."""
+    full = request.trigger not in ("on-demand", "pull-request")
     day = SystemClock().wall_ns() // _DAY_NS if job.is_scheduled else None
     night = request.night if request.night is not None else (job.night or day) if full else None
     return options(
-        subject=[f"{key}={value}" for key, value in labels.items() if value],
         spread=project.spread,
         seed=request.seed,
         night=night if request.seed is None else None,
         repeat=request.repeat,
-        retries=request.retries,
         control=project.control and full,
-        deployed=request.deployed or project.deployed,
-        detected=not (request.deployed or project.deployed),
-        allow_commands=request.allow_commands,
     )
 
 

@@ -23,14 +23,16 @@ from meshkit_chaos.scenario.environment_file_model import BinaryDescription
 BINARIES: Final = Path("chaos-binaries")
 
 
-def build_and_keep(steps: Steps, environment: str, *, taken: Collection[Path | None] = ()) -> Path | None:
+def build_and_keep(
+    steps: Steps, environment: str, *, taken: Collection[Path | None] = (), folder: Path = BINARIES
+) -> Path | None:
     """Build an environment's binaries. Return the value for ``run --built``, or None if there is nothing to build.
 
     That directory gets the logs, a copy of each binary in ``bin``, and ``SHA256SUMS``. A failed build is returned too, so that
     the results report it to the gate. ``taken`` has the directories of this job's other environments.
     """
     stem = Path(environment).stem or "default"
-    out = next(path for number in count(1) if (path := BINARIES / (stem if number == 1 else f"{stem}-{number}")) not in taken)
+    out = next(path for number in count(1) if (path := folder / (stem if number == 1 else f"{stem}-{number}")) not in taken)
     shutil.rmtree(out, ignore_errors=True)
     (out / "bin").mkdir(parents=True)
     (out / "SHA256SUMS").touch()

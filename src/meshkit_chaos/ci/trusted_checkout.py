@@ -57,13 +57,7 @@ def read_job_project(job: JobContext, *, holds_secrets: bool) -> ProjectSettings
     """
     if not holds_secrets or job.branch == job.require_trusted_branch():
         return current_project()
-    ref = f"{_ORIGIN}{job.trusted_branch}"
-    try:
-        fetch_source_history(fetch_trusted_project(job).history)
-    except CannotRun:
-        # Without a token, the checkout may have fetched the branches and then removed its credentials.
-        if job_token() or not git_output(Path(), "rev-parse", "--verify", "--quiet", ref):
-            raise
+    ref = fetch_branches(job)
     project = find_project(Path(), ref)
     containing = git_output(Path(), "for-each-ref", "--format=%(refname)", "--contains=HEAD", _ORIGIN).split()
     if any(fnmatchcase(name, _ORIGIN + pattern) for name in containing for pattern in (job.trusted_branch, *project.branches)):
@@ -78,6 +72,18 @@ def read_job_project(job: JobContext, *, holds_secrets: bool) -> ProjectSettings
             f"{PROJECT_FILE} on {job.trusted_branch}"
         )
     return project
+
+
+def fetch_branches(job: JobContext) -> str:
+    """Fetch all branches for a job that may have no token, and return the trusted branch's ref."""
+    ref = f"{_ORIGIN}{job.require_trusted_branch()}"
+    try:
+        fetch_source_history(fetch_trusted_project(job).history)
+    except CannotRun:
+        # Without a token, the checkout may have fetched the branches and then removed its credentials.
+        if job_token() or not git_output(Path(), "rev-parse", "--verify", "--quiet", ref):
+            raise
+    return ref
 
 
 def fetch_source_history(history: str) -> None:

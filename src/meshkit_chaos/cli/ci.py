@@ -11,11 +11,13 @@ import click
 
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.bisect_jobs import bisect_new_failures
+from meshkit_chaos.ci.given_build_job import run_given_build
 from meshkit_chaos.ci.job_context import detect_job
 from meshkit_chaos.ci.job_variables import changed_variables, unset_inputs
 from meshkit_chaos.ci.pull_request_jobs import check_pull_request, compare_with_base
 from meshkit_chaos.ci.results_directory import set_aside_earlier_results
 from meshkit_chaos.ci.run_job import (
+    DEFAULT_TIME_LIMIT,
     RunRequest,
     recover_environments,
     recover_job,
@@ -24,7 +26,7 @@ from meshkit_chaos.ci.run_job import (
     unprivileged,
 )
 from meshkit_chaos.ci.steps import Steps
-from meshkit_chaos.ci.trusted_checkout import deepen_checkout, read_job_project
+from meshkit_chaos.ci.trusted_checkout import deepen_checkout, fetch_branches, read_job_project
 from meshkit_chaos.cli.ci_options import FOLDERS, TRUSTED_BRANCH, job_command, job_input
 from meshkit_chaos.cli.ci_trusted import TRUSTED_COMMANDS
 from meshkit_chaos.cli.command_group import CommandGroup
@@ -66,6 +68,11 @@ def ci_command(context: click.Context) -> None:
 @_HOLDS_SECRETS
 @_ENVIRONMENT
 @_CLUSTER
+@job_input(
+    "--build",
+    metavar="COMMIT",
+    help="Test this commit instead of the checkout, with the scenarios and in the environments that the gate requires of it.",
+)
 @job_input("--shard", metavar="I/N", help="Run only part I of N of the scenarios.")
 @job_input("--scenarios", metavar="IDS", default="", help="Run only these scenarios: ids or globs, separated by spaces.")
 @job_input("--repeat", type=click.IntRange(1, MAX_REPEAT), help="Run each scenario up to this many times.")
@@ -79,6 +86,13 @@ def ci_command(context: click.Context) -> None:
 )
 @_NATIVE
 @click.option(
+    "--time-limit",
+    metavar="DURATION",
+    default=str(DEFAULT_TIME_LIMIT),
+    show_default=True,
+    help="Shorten or skip the series from `ci start`, so that the command ends within this time. Other runs are not limited.",
+)
+@job_input(
     "--deployed",
     is_flag=True,
     help="State that an earlier step deployed the commit to the running system, or built its binaries. The gate does not "
@@ -93,6 +107,8 @@ def run_command(
     holds_secrets: bool,
     environment: str | None,
     cluster: str | None,
+    build: str | None,
+    time_limit: str,
     shard: str | None,
     scenarios: str,
     allow: bool,
@@ -104,10 +120,28 @@ def run_command(
         set_aside_earlier_results(steps, job, allow_commands=allow)
     project = read_job_project(job, holds_secrets=holds_secrets)
     request = RunRequest(
-        scenarios=tuple(scenarios.split()), shard=Shard.parse(shard) if shard else None, allow_commands=allow, **others
+        scenarios=tuple(scenarios.split()),
+        shard=Shard.parse(shard) if shard else None,
+        time_limit=parse_duration_option(time_limit, option="--time-limit"),
+        allow_commands=allow,
+        **others,
     )
+    if build:
+        fetch_branches(job)
     with unprivileged(project):
-        run_scenario_files(steps, job, project, select_targets(project, environment, cluster), request)
+        if build:
+            run_given_build(
+                steps,
+                job,
+                project,
+                request,
+                build=build.strip(),
+                environment=environment,
+                cluster=cluster,
+                holds_secrets=holds_secrets,
+            )
+        else:
+            run_scenario_files(steps, job, project, select_targets(project, environment, cluster), request)
 
 
 @ci_command.command("recover", epilog="Example: meshkit-chaos ci recover")

@@ -21,6 +21,7 @@ from meshkit_chaos.ci.reporting_jobs import (
     watch_schedule,
 )
 from meshkit_chaos.ci.results_directory import RESULTS
+from meshkit_chaos.ci.series import SERIES, write_series
 from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.trusted_job import TrustedJob, open_trusted_job
 from meshkit_chaos.cli.ci_options import FOLDERS, TRUSTED_BRANCH, job_command, job_input
@@ -42,6 +43,20 @@ _HISTORY = click.option(
 def _open(steps: Steps, trusted_branch: str, history: str | None) -> AbstractContextManager[TrustedJob]:
     """Enter the trusted branch and the shared history of the current job."""
     return open_trusted_job(steps, detect_job(os.environ, trusted_branch), history)
+
+
+@click.command("start", epilog="Example: meshkit-chaos ci start --trusted-branch main")
+@TRUSTED_BRANCH
+@_HISTORY
+@job_command
+def start_command(steps: Steps, trusted_branch: str, history: str | None) -> None:
+    """Look up the series of passes that the gate requires of this commit after a recent failure, and write them to chaos-start.
+
+    Pass that directory to `ci run`, which then runs the series. Run the scenarios even if this command fails.
+    """
+    SERIES.unlink(missing_ok=True)
+    with _open(steps, trusted_branch, history) as job:
+        write_series(job)
 
 
 @click.command("report", epilog="Example: meshkit-chaos ci report --trusted-branch main")
@@ -161,4 +176,12 @@ def comment_command(steps: Steps, folders: tuple[Path, ...], trusted_branch: str
         comment_on_tickets(job, folders or (Path("chaos-bisect"),))
 
 
-TRUSTED_COMMANDS: Final = (report_command, gate_command, notify_command, watch_command, dashboard_command, comment_command)
+TRUSTED_COMMANDS: Final = (
+    start_command,
+    report_command,
+    gate_command,
+    notify_command,
+    watch_command,
+    dashboard_command,
+    comment_command,
+)

@@ -11,8 +11,9 @@ import json
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterator, Sequence
+from contextvars import ContextVar
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -29,6 +30,7 @@ from meshkit_chaos.gate.git_scenario_loader import GitScenarios
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
+from meshkit_chaos.git import git_output
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import find_project
@@ -54,6 +56,33 @@ class Retest:
     files: dict[str, bytes]
     """The files whose content differs from the build's."""
     description: EnvironmentDescription | None
+
+
+@dataclass
+class _SharedCheckout:
+    """The worktree and the binaries that the runs of one build share, and the directories with their ``results``."""
+
+    cleanup: contextlib.ExitStack
+    build: Callable[[str], Path | None] | None
+    worktree: Path | None = None
+    supplied: tuple[str, ...] = ()
+    built: dict[Path, Path | None] = field(default_factory=dict)
+    results: list[Path] = field(default_factory=list)
+
+
+_shared: ContextVar[_SharedCheckout | None] = ContextVar("shared_checkout", default=None)
+
+
+@contextlib.contextmanager
+def sharing_checkout(build: Callable[[str], Path | None] | None = None) -> Iterator[_SharedCheckout]:
+    """Make all ``run --build`` commands in the block, which must be for one commit, test the same binaries.
+
+    ``build`` replaces the usual build. It takes an environment, and returns the value for ``run --built``.
+    """
+    with contextlib.ExitStack() as cleanup:
+        shared = _shared.get() or _SharedCheckout(cleanup, build)
+        cleanup.callback(_shared.reset, _shared.set(shared))
+        yield shared
 
 
 def open_required_tests(build: str, *, policy_ref: str | None, branch: str = "") -> tuple[GitScenarios, Policy]:
@@ -86,20 +115,25 @@ def in_given_build(
     git, policy = open_required_tests(build, policy_ref=policy_ref, branch=options.subject.get("branch", ""))
     name_of = git.checkout.name_of
     given = name_of(target.environment) if target.environment and is_file_name(target.environment) else ""
-    chosen = _choose_scenarios(git, policy, name_of(target.file), options)
+    defined = [one for one in git.required.defined if one.file == name_of(target.file)]
+    if not (chosen := choose_scenarios(git, policy, defined, patterns=options.selection, tags=options.tags)):
+        known = format_list(f"{one.scenario.id} in {one.file}" for one in git.required.defined) or "none"
+        message = f"nothing was run: {name_of(target.file)} has no such scenario in {git.source}"
+        raise CannotRun(message, hint=f"the scenarios are: {known}")
     retest, out = plan_retest(git, chosen, given), choose_results_directory(options.out).absolute()
     history = target.history if ":" in target.history else str(Path(target.history).absolute())
     labels = {"commit": git.build, "branch": git.source.branch} | options.subject
     logger.info(f"testing commit {git.build[:12]} with the scenarios {chosen[0].where}")
-    with checked_out(git, retest, results=out) as root, tempfile.TemporaryDirectory(prefix="meshkit-chaos-") as built:
+    with sharing_checkout() as shared, checked_out(git, retest, results=out) as root:
         if retest.environment:
             target = replace(target, environment=os.path.relpath(root / retest.environment))
         elif given and is_outside(given):
             target = replace(target, environment=str((git.checkout.root / given).resolve()))
-        if retest.description and any(one.build for one in retest.description.binaries.values()):
-            description = load_environment_file(Path(os.path.relpath(root / retest.description.path)))
-            build_binaries(description, (), out=Path(built), variables=target.variables, allow_commands=target.allow_commands)
-            target = replace(target, built=Path(built))
+        is_running = target.environment and not is_file_name(target.environment)
+        environment = os.path.relpath(root / retest.description.path) if retest.description and not is_running else ""
+        if (key := Path(environment).absolute()) not in shared.built:
+            shared.built[key] = shared.build(environment) if shared.build else _build(environment, target, shared.cleanup)
+        target = replace(target, built=shared.built[key])
         subject = {key: value for key, value in labels.items() if value}
         yield (
             replace(target, file=Path(os.path.relpath(root / chosen[0].file)), history=history),
@@ -107,17 +141,26 @@ def in_given_build(
         )
 
 
-def _choose_scenarios(git: GitScenarios, policy: Policy, file: str, options: RunOptions) -> list[DefinedScenario]:
-    """Return the selected scenarios of a file. Without a selection, they are those that the policy requires."""
-    defined = [one for one in git.required.defined if one.file == file]
+def _build(environment: str, target: TargetOptions, cleanup: contextlib.ExitStack) -> Path | None:
+    """Build an environment's binaries. Return the temporary directory with the report, or None if there is nothing to build."""
+    description = load_environment_file(Path(environment)) if environment else None
+    if description is None or not any(one.build for one in description.binaries.values()):
+        return None
+    out = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="meshkit-chaos-")))
+    build_binaries(description, (), out=out, variables=target.variables, allow_commands=target.allow_commands)
+    return out
+
+
+def choose_scenarios(
+    git: GitScenarios, policy: Policy, defined: Sequence[DefinedScenario], *, patterns: Sequence[str], tags: Sequence[str] = ()
+) -> list[DefinedScenario]:
+    """Return the selected scenarios among ``defined``. Without a selection, they are those that the policy requires."""
     labels = [*(one.labels for one in defined), *git.required.on_trunk]
     required = {name for one in policy.requirements for name in scenario_selection.select_scenarios(one, labels)}
-    selected = select_scenarios([one.scenario for one in defined], patterns=options.selection, tags=options.tags)
-    is_chosen = options.selection or options.tags or not policy.requirements
-    if chosen := [one for one in defined if one.scenario in selected and (is_chosen or one.scenario.id in required)]:
-        return chosen
-    known = format_list(f"{one.scenario.id} in {one.file}" for one in git.required.defined) or "none"
-    raise CannotRun(f"nothing was run: {file} has no such scenario in {git.source}", hint=f"the scenarios are: {known}")
+    is_complete = len(defined) == len(git.required.defined)
+    selected = select_scenarios([one.scenario for one in defined], patterns=patterns, tags=tags, from_all_files=is_complete)
+    is_chosen = patterns or tags or not policy.requirements
+    return [one for one in defined if one.scenario in selected and (is_chosen or one.scenario.id in required)]
 
 
 def plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: str) -> Retest:
@@ -176,19 +219,34 @@ def _read_keys(git: GitScenarios, commit: str, path: str) -> dict[str, Any]:
 def checked_out(git: GitScenarios, retest: Retest, *, results: Path) -> Iterator[Path]:
     """Change into the same directory of a checkout that has the build and the retest's files, and yield its root."""
     here = git.checkout
-    if not retest.files and here.resolve("HEAD") == git.build and not here.list_edits(git.build):
-        yield here.root  # it also has the files that git ignores
-        return
-    repository, scratch = SourceRepository.discover(here.root), Path(tempfile.mkdtemp(prefix="meshkit-chaos-build-"))
-    root, directory = scratch.resolve() / scratch.name, here.name_of(Path.cwd() / "file").rpartition("/")[0]
+    with sharing_checkout() as shared:
+        shared.results.append(results)
+        # Kept binaries must be those of all runs, so no later run may need the worktree.
+        is_own_test = not shared.build or all(one.commit == git.build for one in git.required.defined)
+        if is_own_test and not retest.files and here.resolve("HEAD") == git.build and not here.list_edits(git.build):
+            yield here.root  # it also has the files that git ignores
+            return
+        root = shared.worktree = shared.worktree or shared.cleanup.enter_context(_add_worktree(git, shared.results))
+        for name in shared.supplied:
+            (root / name).unlink(missing_ok=True)
+            git_output(root, "checkout-index", "--", name)
+        shared.supplied = tuple(retest.files)
+        _supply_files(git, retest, root)
+        directory = root / here.name_of(Path.cwd() / "file").rpartition("/")[0]
+        directory.mkdir(parents=True, exist_ok=True)
+        with contextlib.chdir(directory):
+            yield root
+
+
+@contextlib.contextmanager
+def _add_worktree(git: GitScenarios, results: Sequence[Path]) -> Iterator[Path]:
+    repository, scratch = SourceRepository.discover(git.checkout.root), Path(tempfile.mkdtemp(prefix="meshkit-chaos-build-"))
+    root = scratch.resolve() / scratch.name
     try:
         repository.check_out(repository.commit(git.build), root, variables={})
-        _supply_files(git, retest, root)
-        (root / directory).mkdir(parents=True, exist_ok=True)
-        with contextlib.chdir(root / directory):
-            yield root
+        yield root
     finally:
-        if not (results.is_dir() and needs_recovery(results)):  # `recover` may need its scripts
+        if not any(one.is_dir() and needs_recovery(one) for one in results):  # `recover` may need its scripts
             remove_worktree(root, repository.worktree_metadata_dir())
             shutil.rmtree(scratch, ignore_errors=True)
 

@@ -29,7 +29,7 @@ DASHBOARD_COMMANDS: Final = ("dashboard export", "ci dashboard")
 GATE_COMMANDS: Final = ("gate check", "ci gate")
 RUN_COMMANDS: Final = ("run", "ci run")
 NOTIFY_COMMANDS: Final = ("notify send", "ci notify", "ci watch")
-HISTORY_JOB_COMMANDS: Final = ("ci report", "ci gate", "ci notify", "ci watch", "ci dashboard", "ci comment")
+HISTORY_JOB_COMMANDS: Final = ("ci start", "ci report", "ci gate", "ci notify", "ci watch", "ci dashboard", "ci comment")
 USER_CODE_COMMANDS: Final = ("ci run", "ci check", "ci compare", "ci bisect", "ci recover")
 
 

@@ -63,6 +63,18 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     submodules: bool = False
     needs_tags: bool = False
     """Whether an environment upgrades from the last release, which is found in the git history."""
+    has_running_system: bool = False
+    """Whether the scenarios run on a system that they do not deploy."""
+
+    @property
+    def run_minutes(self) -> int:
+        """How long the scenarios of a nightly job may take. A series of passes ends within that time too."""
+        return 120 if self.project.control else 60
+
+    @property
+    def on_demand_minutes(self) -> int:
+        """The timeout of an on-demand job, which may do the work of all nightly jobs. Hosted runners allow six hours."""
+        return 60 if self.project.clusters else min(60 * len(self.nightly_jobs), 360)
 
     @property
     def bisect_minutes(self) -> int:

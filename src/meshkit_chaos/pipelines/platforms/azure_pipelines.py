@@ -194,7 +194,8 @@ def _parse_dependencies(job: YamlNode) -> tuple[str, ...]:
     """Return the names in a job's ``dependsOn``, including those under a ``${{ if … }}:`` condition."""
     keys = job.children if isinstance(job.children, dict) else {}
     parents = [job, *(job.child(key) for key in keys if key.startswith("${{"))]
-    return tuple(name for parent in parents for name in scalar_or_list(node_at(parent, "dependsOn")))
+    lists = [node_at(parent, "dependsOn") for parent in parents]
+    return tuple(name for node in lists for item in (node, *_flatten_items(node)) if (name := scalar_text(item)))
 
 
 _DEPLOYMENT_HOOKS: Final = ("preDeploy", "deploy", "routeTraffic", "postRouteTraffic")

@@ -14,7 +14,8 @@ from meshkit_chaos.input_files import load_environment_if_valid, read_document
 from meshkit_chaos.pipelines.platforms.platform_interface import CiPlatform
 from meshkit_chaos.pipelines.settings import PipelineSettings, validate_settings
 from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets, load_route_secrets
-from meshkit_chaos.project.settings import Cluster, ProjectSettings
+from meshkit_chaos.project.settings import Cluster, ProjectSettings, is_file_name
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 
 
@@ -38,6 +39,7 @@ def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapp
         run_secrets=run_secrets,
         lfs=bool(git_output(folder, "grep", "--untracked", "-l", "filter=lfs", "--", ":(glob)**/.gitattributes")),
         needs_tags=any(_upgrades_from_release(folder / name) for name in environments),
+        has_running_system=any(_is_running(folder, name) for name in environments),
         submodules=(folder / ".gitmodules").is_file(),
         **(_follow_up_schedules(project.schedule) | {name: value for name, value in options.items() if value}),
     )
@@ -49,6 +51,11 @@ def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapp
 def _upgrades_from_release(path: Path) -> bool:
     environment = load_environment_if_valid(path)
     return bool(environment and environment.upgrade and environment.upgrade.old.release)
+
+
+def _is_running(folder: Path, name: str) -> bool:
+    environment = load_environment_if_valid(folder / name)
+    return not (is_deployed(environment) or is_virtual(environment)) if environment else not is_file_name(name)
 
 
 def _follow_up_schedules(schedule: str) -> dict[str, Any]:

@@ -1,0 +1,122 @@
+"""``ci run --build``: runs what the gate requires of a commit, whichever commit the pipeline has checked out."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import groupby
+from pathlib import Path
+
+from msgspec import structs
+
+from meshkit_chaos.ci.job_context import JobContext
+from meshkit_chaos.ci.run_job import RunRequest, Target, ends_early, label_options, run_file, select_targets
+from meshkit_chaos.ci.steps import Steps, options
+from meshkit_chaos.ci.tested_binaries import BINARIES, build_and_keep
+from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.execution.given_build import choose_scenarios, open_required_tests, sharing_checkout
+from meshkit_chaos.gate.git_scenario_loader import GitScenarios
+from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
+from meshkit_chaos.git import git_output
+from meshkit_chaos.logs import logger
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings, is_file_name
+from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
+
+
+def run_given_build(
+    steps: Steps,
+    job: JobContext,
+    project: ProjectSettings,
+    request: RunRequest,
+    *,
+    build: str,
+    environment: str | None,
+    cluster: str | None,
+    holds_secrets: bool,
+) -> None:
+    """Run a build's required scenarios in the named environment or cluster, or else in all required ones."""
+    if request.shard or request.night is not None or request.trigger not in (None, "on-demand"):
+        raise UsageError("--build starts an on-demand run, so it takes no --shard, --night or other --trigger")
+    ref = f"refs/remotes/origin/{job.trusted_branch}"  # a tag could have the short name
+    git, policy = open_required_tests(build, policy_ref=ref)
+    if holds_secrets:
+        _require_review(git)
+    job = structs.replace(job, commit="", tag="", branch=git.source.branch or _find_branch(git.build))
+    request = replace(request, trigger="on-demand")
+    chosen = choose_scenarios(git, policy, git.required.defined, patterns=request.scenarios)
+    targets = select_targets(project, environment, cluster)
+    runs = [one for one in _assign(git, chosen, targets, is_named=bool(environment)) if _can_test(git, *one, request)]
+    if not runs:
+        hint = "for a running system, deploy that commit, and set the input `deployed` (--deployed)"
+        raise CannotRun(f"nothing was run: this job has no required scenario of commit {git.build[:12]} to run", hint=hint)
+    folder, kept = BINARIES.absolute(), list[Path | None]()
+
+    def build_binaries(path: str) -> Path | None:
+        kept.append(build_and_keep(steps, path, taken=kept, folder=folder))
+        return kept[-1]
+
+    common = options(build=git.build, policy_ref=ref, spread=project.spread, seed=request.seed, repeat=request.repeat)
+    with sharing_checkout(build_binaries if request.native else None):
+        for target, scenarios in runs:
+            file = _relative(git, scenarios[0].file)
+            if ends_early(steps, file):
+                return
+            words = (*common, *label_options(job, target, request), *(one.scenario.id for one in scenarios))
+            run_file(steps, job, target, file, words, allow_commands=request.allow_commands)
+
+
+def _require_review(git: GitScenarios) -> None:
+    """Raise UsageError unless the build is the pipeline's own commit, or was once the tip of a protected branch.
+
+    It is not enough that such a branch contains the build: a reviewer may not see what a later commit of a pull request undid.
+    """
+    tips = git_output(git.checkout.root, "rev-list", "--first-parent", git.source.commit).split()
+    if git.build not in (git.checkout.resolve("HEAD"), *tips):
+        raise UsageError(
+            f"this job has secrets, so it does not run commit {git.build[:12]}, which was never the tip of a protected branch",
+            hint=f"merge the commit and test the merge, list its branch under `branches` in {PROJECT_FILE}, or start the "
+            "pipeline on a branch or tag that points to the commit",
+        )
+
+
+def _find_branch(commit: str) -> str:
+    """Return a branch that has an unmerged commit, so that its results are not taken for those of the default branch."""
+    names = git_output(Path(), "for-each-ref", "--format=%(refname:lstrip=3)", f"--contains={commit}", "refs/remotes/origin/")
+    return next(iter(names.split()), "")
+
+
+def _assign(
+    git: GitScenarios, chosen: Sequence[DefinedScenario], targets: list[Target], *, is_named: bool
+) -> Iterator[tuple[Target, list[DefinedScenario]]]:
+    """Yield each version of a scenario file with each target on which this job must run it."""
+    places, clusters = git.required.places, {one.cluster.id: one for one in targets if one.cluster}
+    required = targets
+    if places and not is_named:  # the build's branch may have other environments than the pipeline's
+        required = [
+            replace(own, environment=_relative(git, place.path)) if place.path else own
+            for place in places
+            if (own := clusters.get(place.cluster, None if place.cluster else Target()))
+        ]
+    is_first_job = not (places and places[0].cluster) or places[0].cluster in clusters
+    for _, group in groupby(sorted(chosen, key=lambda one: (one.file, one.commit)), key=lambda one: (one.file, one.commit)):
+        scenarios = list(group)
+        if is_named or scenarios[0].file in git.required.project_files:
+            yield from ((target, scenarios) for target in required)
+        elif is_first_job:  # a file that the project does not list must pass once, anywhere
+            yield from ((target, scenarios) for target in ([Target()] if scenarios[0].environment else required[:1]))
+
+
+def _can_test(git: GitScenarios, target: Target, scenarios: Sequence[DefinedScenario], request: RunRequest) -> bool:
+    """Return whether a target is known to run the build. Otherwise another build's failure would stay with this one."""
+    name, first = target.environment or scenarios[0].environment, scenarios[0]
+    path = git.checkout.name_of(name) if target.environment else name
+    known = git.load_environment(git.build, path) or git.load_environment(first.commit, path)
+    is_running = not (is_deployed(known) or is_virtual(known)) if known else bool(name) and not is_file_name(name)
+    if is_running and not request.deployed:
+        logger.warning(f"warning: {first.file} is not run on {name}, because that running system may have another build")
+    return request.deployed or not is_running
+
+
+def _relative(git: GitScenarios, name: str) -> str:
+    return os.path.relpath(git.checkout.root / name)

@@ -1,0 +1,116 @@
+"""The series of passes that the gate requires after a failure.
+
+``ci start`` reads them from the history into a file, so that ``ci run`` needs no credentials for the history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from meshkit_chaos.campaign.result_loader import Results
+from meshkit_chaos.campaign.retries import DEFAULT_RETRIES
+from meshkit_chaos.ci.steps import options
+from meshkit_chaos.ci.trusted_job import TrustedJob
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.open_series import OpenSeries, find_open_series
+from meshkit_chaos.gate.policy_and_override_reading import read_policy
+from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
+from meshkit_chaos.gate.scenario_definition_types import Place
+from meshkit_chaos.gate.sources import open_sources
+from meshkit_chaos.git import cached_git_queries
+from meshkit_chaos.history.project_store_opener import read_history
+from meshkit_chaos.input_files import read_document
+from meshkit_chaos.json_codec import encode_pretty
+from meshkit_chaos.logs import logger
+from meshkit_chaos.project.settings import is_file_name
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.tested_files.checkout import Checkout
+from meshkit_chaos.text_formatting import format_count
+
+SERIES: Final = Path("chaos-start/series.json")
+
+
+class SeriesFile(msgspec.Struct, frozen=True, kw_only=True):
+    """The open series of one commit."""
+
+    commit: str
+    series: tuple[OpenSeries, ...]
+
+
+@cached_git_queries()
+def write_series(job: TrustedJob) -> None:
+    """Write the open series of the pipeline run's commit into ``chaos-start``."""
+    commit, branch = job.context.commit, job.context.branch
+    if not job.pull(commit=commit):
+        return
+    policy = read_policy(job.project.policy_file, job.ref)
+    subject = Subject(pairs={"commit": commit} | ({"branch": branch} if branch else {}))
+    with read_history(job.history, artifacts=job.artifacts) as history:
+        series = find_open_series(open_sources(history, history, policy, subject, now=SystemClock().wall_ns(), ref=job.ref))
+    for one in series:
+        logger.info(f"{one.scenario} failed recently, and needs {format_count(one.runs, 'more passing run')} {one.place}")
+    (job.workspace / SERIES).parent.mkdir(exist_ok=True)
+    (job.workspace / SERIES).write_bytes(encode_pretty(SeriesFile(commit=commit, series=tuple(series))))
+
+
+def read_series(commit: str) -> tuple[OpenSeries, ...]:
+    """Return a commit's open series from the newest usable file in ``chaos-start``, however the artifacts were unpacked."""
+    for path in sorted(filter(Path.is_file, SERIES.parent.rglob(SERIES.name)), reverse=True):
+        try:
+            file = msgspec.json.decode(read_document(path), type=SeriesFile)
+        except (UsageError, ValueError, msgspec.DecodeError, RecursionError) as error:
+            logger.warning(f"warning: {path} is ignored, because it is damaged: {error}")
+            continue
+        if file.commit == commit:
+            return file.series
+        logger.warning(f"warning: {path} is ignored, because it is for another commit")
+    return ()
+
+
+def select_series(series: Sequence[OpenSeries], results: Results, environment: str) -> list[OpenSeries]:
+    """Return the series whose scenario passed in these results, which are from the series' place."""
+    if (checkout := Checkout.containing(Path())) is None:
+        return []
+    path = checkout.name_of(environment) if is_file_name(environment) else environment
+    place, files = (
+        Place(cluster=results.started.subject.get("cluster", ""), path=path),
+        ("", checkout.name_of(results.started.file)),
+    )
+    passed = {one.scenario for one in results.verdict.scenarios if one.verdict == "pass"}
+    return [one for one in series if one.scenario in passed and one.file in files and one.place.contains(place)]
+
+
+def plan_series(series: OpenSeries, results: Results, *, deadline: int, retries: int | None) -> Iterator[list[str]]:
+    """Yield the options of the ``run`` commands that continue the ``results``, and end before the monotonic deadline."""
+    own = [pair for pair in zip(results.verdict.runs, results.records, strict=True) if pair[0].scenario == series.scenario]
+    runs = [run for run, _ in own]
+    window = max(series.window, *(run.spread or 0 for run in runs))
+    spans = (record.entries[-1].t - record.entries[0].t - (run.moment or 0) for run, record in own if record and record.entries)
+    longest = max(spans, default=0) + max(window, series.first_offset or 0)
+
+    def count_fitting(wanted: int) -> int:
+        spare = DEFAULT_RETRIES if retries is None else retries
+        count = min(wanted, (deadline - SystemClock().monotonic_ns()) // longest - spare)
+        if count < wanted:
+            logger.warning(f"warning: the series of {series.scenario} stays incomplete, because it would exceed --time-limit")
+        return count
+
+    seed = max(run.seed for run in runs) + 1  # consecutive seeds spread the offsets evenly
+    record = own[-1][1]
+    defined = record.started.plan.scenario.spread.ns if record and record.started else 0
+    offset = series.first_offset
+    if offset is not None and offset <= min(window, defined or window):  # otherwise the scenario's window has shrunk
+        if count_fitting(1) < 1:
+            return
+        yield options(seed=seed, spread=Duration(window), offset=Duration(offset), repeat=1)
+    # The gate counts only random offsets in a window that is wide enough, and may start again after a run that did not pass.
+    counted = sum((run.spread or 0) >= series.window for run in runs)
+    missing = series.runs - counted if all(run.verdict == "pass" for run in runs) else REQUIRED_PASSES
+    if (count := count_fitting(missing)) > 0:
+        yield options(seed=seed, spread=Duration(window), repeat=count)
