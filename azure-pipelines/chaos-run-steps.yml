@@ -22,9 +22,10 @@ steps:
       - task: DownloadPipelineArtifact@2
         continueOnError: "true"
         inputs: {itemPattern: chaos-start-*/**, targetPath: $(System.DefaultWorkingDirectory)/chaos-start}
-  - bash: exec meshkit-chaos ci run --trusted-branch main --time-limit 60m
+  - bash: exec meshkit-chaos ci run --trusted-branch main
     displayName: Run the scenarios
     env:
+      CHAOS_TIME_LIMIT: 60m # A series ends by then. Leave the rest of the job's timeout for the other steps.
       CHAOS_BUILD: ${{ parameters.build }}
       CHAOS_ENVIRONMENT: ${{ parameters.environment }}
       CHAOS_SCENARIOS: ${{ parameters.scenarios }}

@@ -27,6 +27,7 @@ jobs:
     needs: start
     if: ${{ !cancelled() }}
     timeout-minutes: 90
+    env: {CHAOS_TIME_LIMIT: 60m} # A series ends by then. Leave the rest of the timeout for the other steps.
     strategy:
       fail-fast: false
       matrix:
@@ -44,7 +45,7 @@ jobs:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with: {pattern: chaos-start-*, path: chaos-start}
         continue-on-error: true
-      - run: exec meshkit-chaos ci run --trusted-branch main --time-limit 60m
+      - run: exec meshkit-chaos ci run --trusted-branch main
         env: {CHAOS_SHARD: "${{ matrix.shard }}"}
       - run: exec meshkit-chaos ci recover
         if: always()

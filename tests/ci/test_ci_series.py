@@ -9,17 +9,18 @@ from pathlib import Path
 import pytest
 from team_repository import job_results
 
+from meshkit_chaos.ci import run_job
 from meshkit_chaos.ci.series import SERIES
 
 FIX = ("simulated-mesh.yaml", "election: 5600ms", "election: 1400ms")
 
 
-def fail_and_fix(team, *jobs):
+def fail_and_fix(team, *words):
     """Store a failing night, push a fix, and return the offset that failed."""
     team.slow_down()
     team.push()
     team.start_job()
-    assert [team.ci("run", *words) for words in jobs or [()]][0] == team.ci("report") == 1
+    assert team.ci("run", *words) == team.ci("report") == 1
     offset = next(run.moment for result in job_results() for run in result.runs if run.verdict == "fail")
     team.edit(*FIX)
     team.push()
@@ -66,7 +67,7 @@ def test_only_the_cluster_and_the_shard_that_failed_run_the_series(team):
     Path("more.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("leader-killed", "other").replace("5s", "9s"))
     team.edit("chaos-project.yaml", "[chaos-scenarios.yaml]", "[chaos-scenarios.yaml, more.yaml]")
     team.add_settings("clusters: [{id: eu, environment: simulated-mesh.yaml}, {id: us, environment: big.yaml}]")
-    fail_and_fix(team, ("--cluster=eu", "--shard=1/2"))
+    fail_and_fix(team, "--cluster=eu", "--shard=1/2")
     start_night(team)
     counts = []
     for words in (("--cluster=us",), ("--cluster=eu", "--shard=2/2"), ("--cluster=eu", "--shard=1/2")):
@@ -95,8 +96,6 @@ def test_a_scenario_that_fails_tonight_gets_no_series(team):
 
 def test_a_series_stops_at_a_failure(team, monkeypatch):
     """Here the system gets slower after the night's own run."""
-    from meshkit_chaos.ci import run_job  # noqa: PLC0415
-
     read = run_job.read_series
     monkeypatch.setattr(run_job, "read_series", lambda commit: team.slow_down() or read(commit))
     write_series(team)

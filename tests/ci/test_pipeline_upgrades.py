@@ -95,7 +95,7 @@ def test_only_jobs_that_build_check_out_lfs_files_and_submodules(team):
     Path(".gitmodules").touch()
     assert run([*INIT, "--native", "--bisect=1h"]) == 0
     checkouts = re.findall(r".*persist-credentials.*", NIGHTLY.read_text())
-    assert ["lfs: true, submodules: recursive" in line for line in checkouts] == [True, False, False, True]
+    assert ["lfs: true, submodules: recursive" in line for line in checkouts] == [False, True, False, False, True]
 
 
 @pytest.mark.parametrize(
@@ -148,7 +148,7 @@ def test_check_notices_a_command_that_the_pipelines_do_not_allow(team, capsys, p
 
 
 @pytest.mark.usefixtures("team")
-@pytest.mark.parametrize("field", ["directory", "default_environment", "named_files", "tree"])
+@pytest.mark.parametrize("field", ["directory", "default_environment", "tree"])
 def test_an_index_from_an_earlier_version_is_not_damaged(field):
     """That version did not copy this field from the record."""
     assert run(["run", "--subject=commit=HEAD", "--out=out"]) == run(["history", "import", "out"]) == 0

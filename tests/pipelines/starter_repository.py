@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -12,6 +13,7 @@ from act_runner import git
 TOOL = Path(sys.executable).parent / "meshkit-chaos"
 INSTALL = f"{TOOL} --version"
 """An install command for jobs that already have the tool on their PATH."""
+CLUSTERS = "{version: 1, clusters: [{id: eu, environment: simulated-mesh.yaml}, {id: us, environment: simulated-mesh.yaml}]}"
 
 
 class StarterRepository:
@@ -41,6 +43,20 @@ class StarterRepository:
         git(self.work, "commit", "--quiet", "--allow-empty", "--message", message)
         git(self.work, "push", "--quiet", "origin", "main")
         return git(self.work, "rev-parse", "HEAD").strip()
+
+    def push_election(self, duration: str) -> str:
+        """Push a system whose elections take this long, and return the commit."""
+        file = self.work / "simulated-mesh.yaml"
+        file.write_text(re.sub(r"election: \w+", f"election: {duration}", file.read_text()))
+        return self.push("Change the elections")
+
+    def push_older_build(self, platform: str) -> str:
+        """Push the pipelines for two clusters, and then another commit. Return the first commit."""
+        (self.work / "clusters.yaml").write_text(CLUSTERS)
+        self.tool("pipelines", "init", platform, "--force", "--matrix=clusters.yaml", f"--install={INSTALL}")
+        commit = self.push("Add clusters")
+        self.push_election("1400ms")
+        return commit
 
     def push_failure(self) -> str:
         """Push a limit that the simulated system misses, and return the commit."""

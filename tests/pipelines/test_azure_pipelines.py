@@ -110,7 +110,7 @@ def test_nightly_run_opens_gate_only_for_its_commit(agent: Agent, repository: St
     """Each night gets the next number and publishes only its own results. An untested commit is blocked."""
     for number in (1, 2):
         night = agent.run("chaos-nightly.yml")
-        assert (list(night), failed_jobs(night)) == (["chaos_1", "report", "dashboard"], {})
+        assert (list(night), failed_jobs(night)) == (["start", "chaos_1", "report", "dashboard"], {})
         assert re.search(rf"trigger=nightly .*--night[= ]{number}\b", night["chaos_1"].said)
         assert published_verdicts(agent) == ["pass"]
     assert issues.issues == {}
@@ -169,6 +169,26 @@ def test_environment_parameter_replaces_that_of_the_cluster(
     agent.variables["Build.SourceVersion"] = repository.push("Add a cluster")
     agent.run("own.yml")
     assert published_verdicts(agent) == ["fail" if environment == "other.yaml" else "pass"]
+
+
+def test_the_build_parameter_alone_opens_the_gate(agent: Agent, repository: StarterRepository) -> None:
+    """An older commit runs on every cluster, and its results are stored. Without `build`, only the first cluster runs."""
+    commit = repository.push_older_build("azure")
+    agent.variables["Build.SourceVersion"] = git(repository.work, "rev-parse", "HEAD").strip()
+    assert list(agent.run("chaos-on-demand.yml")) == ["chaos_1"]
+    jobs = agent.run("chaos-on-demand.yml", {"build": commit[:12]})
+    assert (list(jobs), failed_jobs(jobs)) == (["chaos_1", "chaos_2", "report"], {})
+    repository.tool("ci", "gate", "--trusted-branch=main", f"--subject=commit={commit}")
+
+
+def test_the_night_after_a_fix_runs_the_series_unless_its_first_job_fails(agent: Agent, repository: StarterRepository) -> None:
+    """An unreachable history does not stop the scenarios."""
+    agent.variables["Build.SourceVersion"] = repository.push_election("5600ms")
+    agent.run("chaos-nightly.yml")
+    agent.variables |= {"Build.SourceVersion": repository.push_election("1400ms"), "chaosHistory": "git:./missing#history"}
+    assert ("start" in failed_jobs(agent.run("chaos-nightly.yml")), published_verdicts(agent)) == (True, ["pass"])
+    del agent.variables["chaosHistory"]
+    assert (failed_jobs(agent.run("chaos-nightly.yml")), published_verdicts(agent)) == ({}, ["pass"] * 3)
 
 
 OVERRIDE_PARAMETERS = {

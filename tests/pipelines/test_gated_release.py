@@ -20,6 +20,7 @@ from fake_github import FakeGitHub
 from git_http_server import serve_git
 from postgres_server import run_postgres
 from shipped_pipelines import parse_pipeline_yaml
+from starter_repository import CLUSTERS
 from threaded_server import serve_in_thread
 
 from meshkit_chaos.cli.app import run
@@ -103,14 +104,14 @@ def test_green_night_red_night_blocked_release_override_and_release(forge, serve
     assert run(["pipelines", "init", "github", "--routes=chaos-notify.yaml", f"--install={INSTALL}", *options]) == 0
     forge.commit("Add chaos tests")
     night = forge.act("schedule", "chaos-nightly", *settings)
-    assert night.jobs == dict.fromkeys(("chaos", "report", "dashboard"), "success"), night.said
+    assert night.jobs == dict.fromkeys(("start", "chaos", "report", "dashboard"), "success"), night.said
     assert tracker.issues == {}
 
     mesh = Path("simulated-mesh.yaml")
     mesh.write_text(mesh.read_text().replace("election: 1500ms", "election: 5600ms"))
     bad = forge.commit("Slow down elections")
     night = forge.act("schedule", "chaos-nightly", *settings)
-    assert night.jobs == {"chaos": "failure", "report": "failure", "dashboard": "success"}, night.said
+    assert night.jobs == {"start": "success", "chaos": "failure", "report": "failure", "dashboard": "success"}, night.said
     assert ["leader-killed" in ticket.title for ticket in tracker.issues.values()] == [True, True], "one for each objective"
     assert tracker.wrong == []
 
@@ -120,6 +121,22 @@ def test_green_night_red_night_blocked_release_override_and_release(forge, serve
     released = release(forge, *settings, inputs=OVERRIDE)
     assert f"released {bad}" in released, released
     assert ("chaos-history" in forge.git("branch")) is (storage == "git")
+
+
+@pytest.mark.parametrize("places", ["--matrix=clusters.yaml", "--env=simulated-mesh.yaml --env=big.yaml"])
+def test_the_build_input_alone_opens_the_gate(forge, places):
+    """The on-demand workflow fetches an older commit, runs it everywhere, and stores the results."""
+    assert run(["init", "--simulated"]) == 0
+    Path("clusters.yaml").write_text(CLUSTERS)
+    shutil.copy("simulated-mesh.yaml", "big.yaml")
+    assert run(["pipelines", "init", "github", *places.split(), f"--install={INSTALL}"]) == 0
+    commit = forge.commit("Add chaos tests")
+    Path("README.md").write_text("Changed")
+    forge.commit("Change something")
+    retest = forge.act("workflow_dispatch", "chaos-on-demand", inputs={"build": commit[:12]})
+    assert retest.jobs == {"chaos": "success", "report": "success"}, retest.said
+    released = release(forge, inputs={"subject": f"commit={commit}"})
+    assert f"released {commit}" in released, released
 
 
 @pytest.mark.parametrize("version", RELEASES)
@@ -151,7 +168,7 @@ def test_release_publishes_the_binary_that_the_nightly_run_tested(forge):
     assert run(["pipelines", "init", "github", "--native", f"--install={INSTALL}"]) == 0
     commit = forge.commit("Add chaos tests")
     night = forge.act("schedule", "chaos-nightly", "--job=report")
-    assert night.jobs == {"chaos": "success", "report": "success"}, night.said
+    assert night.jobs == dict.fromkeys(("start", "chaos", "report"), "success"), night.said
     digest = hashlib.sha256((forge.artifacts / "chaos-binaries-1/mesh/bin/meshd").read_bytes()).hexdigest()
 
     steps = guide_block("chaos-binaries")["steps"]

@@ -52,7 +52,7 @@ def run_nightly_with_retry(forge: ActRepository) -> WorkflowResult:
 def test_own_nightly_run_on_etcd_opens_the_gate(forge: ActRepository) -> None:
     """Two shards run on real etcd clusters, and a separate workflow run then finds both results in the history."""
     night = run_nightly_with_retry(forge)
-    assert (night.code, night.jobs) == (0, dict.fromkeys(("chaos", "report", "dashboard"), "success")), night.said
+    assert (night.code, night.jobs) == (0, dict.fromkeys(("start", "chaos", "report", "dashboard"), "success")), night.said
     results = [read_results(folder) for folder in sorted(forge.artifacts.glob("chaos-results-*/*"))]
     assert [[run.scenario for run in result.verdict.runs] for result in results] == [["leader-killed"], ["leader-paused"]]
 
@@ -101,7 +101,7 @@ def test_a_nightly_builds_its_native_binaries_and_runs_exactly_those(
     forge.commit("a build that fails")
     one = ("--job", "chaos", "--matrix", "shard:2/2")
     ended = forge.act("schedule", "chaos-nightly", *one)
-    assert ended.jobs == {"chaos": "failure"}
+    assert ended.jobs == {"start": "success", "chaos": "failure"}
     failed = read_results(*forge.artifacts.glob("chaos-results-2-1/*"))
     assert {run.verdict for run in failed.verdict.runs} == {"not-run"}
     assert "the native build failed, so nothing is deployed: mesh-load: " in failed.verdict.scenarios[0].sentence

@@ -99,12 +99,12 @@ def test_from_an_empty_repository_to_an_overridden_release(repository) -> None:
         repository.tool("pipelines", "check")
         good = repository.push("Add chaos tests")
         green = run_pipeline(repository, **NIGHT)
-        assert green.jobs == {"chaos-run": "PASS", "chaos-report": "PASS", "chaos-dashboard": "PASS"}, green.log
+        assert green.jobs == dict.fromkeys(("chaos-start", "chaos-run", "chaos-report", "chaos-dashboard"), "PASS"), green.log
         assert not jira.issues
 
         bad = repository.push_failure()
         red = run_pipeline(repository, **NIGHT)
-        assert red.jobs == {"chaos-run": "FAIL", "chaos-report": "FAIL", "chaos-dashboard": "PASS"}, red.log
+        assert red.jobs == green.jobs | {"chaos-run": "FAIL", "chaos-report": "FAIL"}, red.log
         assert ["leader-killed" in one.fields["summary"] for one in jira.issues.values()] == [True], red.log
 
         git(repository.origin, "tag", "v1", bad)
@@ -163,6 +163,22 @@ def test_a_retry_runs_nothing_and_missing_results_fail_the_report(repository) ->
     retried = run_pipeline(repository, CHAOS_PIPELINE="on-demand", CHAOS_KEEP="true", CI_JOB_RETRY_COUNT="1")
     assert retried.jobs == {"chaos-on-demand": "FAIL", "chaos-keep": "FAIL"}, retried.log
     assert "there are no results" in retried.log
+
+
+def test_the_build_variable_alone_opens_the_gate(repository) -> None:
+    """An older commit runs on every cluster, and its results are stored."""
+    commit = repository.push_older_build("gitlab")
+    retest = run_pipeline(repository, CHAOS_PIPELINE="on-demand", CHAOS_BUILD=commit[:12])
+    assert retest.jobs == dict.fromkeys(("chaos-on-demand-eu", "chaos-on-demand-us", "chaos-keep"), "PASS"), retest.log
+    repository.tool("ci", "gate", "--trusted-branch=main", f"--subject=commit={commit}")
+
+
+def test_the_scenarios_run_after_the_first_job_has_failed(repository) -> None:
+    """Here that job lacks its token."""
+    repository.tool("pipelines", "init", "gitlab", f"--install={INSTALL}")
+    repository.push("Add chaos tests")
+    night = run_pipeline(repository, "--needs", "chaos-run", scopes={}, **NIGHT)
+    assert night.jobs == {"chaos-start": "WARN", "chaos-run": "PASS"}, night.log
 
 
 def test_each_shard_is_stored_by_its_own_job(repository) -> None:

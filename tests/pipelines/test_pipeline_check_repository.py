@@ -358,7 +358,8 @@ def test_unsupported_edit_is_named(check, file, pattern, replacement, named):
 SUPPORTED_EDITS = {
     NIGHTLY: {
         "ubuntu-24.04": "[self-hosted, mesh]",
-        "minutes: 60": "minutes: 9\n    name: Chaos\n    env: {HTTPS_PROXY: proxy}",
+        "minutes: 90": "minutes: 9\n    name: Chaos",
+        "LIMIT: 60m": "LIMIT: 5m, HTTPS_PROXY: proxy",
         r"checkout@\w+": f"checkout@{'a' * 40}",
         "contents: read": "id-token: write, contents: 'read'",
         "needs: chaos": "needs: [chaos]",
@@ -367,7 +368,7 @@ SUPPORTED_EDITS = {
     },
     AZURE_NIGHTLY: {
         "vmImage: ubuntu-24.04": "name: mesh",
-        '"60"': "9",
+        '"90"': "9",
         BEFORE_REPORT: "- bash: ./vpn-up.sh\n      ",
         "jobs:": "jobs:\n  - {job: own, steps: [{bash: ls}]}",
     },

@@ -90,9 +90,7 @@ def test_only_cluster_jobs_reference_cluster_secrets() -> None:
     texts = [text for place, text in render_user_pipelines(CLUSTER_SETTINGS).items() if place.startswith(".github/workflows")]
     jobs = [job for text in texts for job in parse_workflow_cached(text)["jobs"].values()]
     holders = [job for job in jobs if "secrets.KUBECONFIG" in str(job) or "secrets.MESH_TOKEN" in str(job)]
-    assert [job["environment"] for job in holders] == [
-        f"chaos-cluster-${{{{ {source}.cluster }}}}" for source in ("matrix", "inputs", "matrix")
-    ]
+    assert [job["environment"] for job in holders] == ["chaos-cluster-${{ matrix.cluster }}"] * 3
     assert all(job["permissions"] == {"contents": "read"} and "SLACK_TOKEN" not in str(job) for job in holders)
     assert not any("secrets[" in text for text in texts)
 

@@ -25,7 +25,7 @@ from meshkit_chaos.gate.scenario_definition_types import Place
 from meshkit_chaos.gate.sources import open_sources
 from meshkit_chaos.git import cached_git_queries
 from meshkit_chaos.history.project_store_opener import read_history
-from meshkit_chaos.input_files import read_document
+from meshkit_chaos.input_files import load_scenarios_alone, read_document
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.settings import is_file_name
@@ -102,13 +102,12 @@ def plan_series(series: OpenSeries, results: Results, *, deadline: int, retries:
         return count
 
     seed = max(run.seed for run in runs) + 1  # consecutive seeds spread the offsets evenly
-    record = own[-1][1]
-    defined = record.started.plan.scenario.spread.ns if record and record.started else 0
-    offset = series.first_offset
-    if offset is not None and offset <= min(window, defined or window):  # otherwise the scenario's window has shrunk
+    defined = load_scenarios_alone(Path(results.started.file)).scenarios
+    fixed = next((one.spread.ns for one in defined if one.id == series.scenario), 0)  # `--spread` cannot widen it
+    if (offset := series.first_offset) is not None and offset <= (fixed or offset):
         if count_fitting(1) < 1:
             return
-        yield options(seed=seed, spread=Duration(window), offset=Duration(offset), repeat=1)
+        yield options(seed=seed, spread=Duration(max(window, offset)), offset=Duration(offset), repeat=1)
     # The gate counts only random offsets in a window that is wide enough, and may start again after a run that did not pass.
     counted = sum((run.spread or 0) >= series.window for run in runs)
     missing = series.runs - counted if all(run.verdict == "pass" for run in runs) else REQUIRED_PASSES

@@ -85,7 +85,7 @@ def ci_command(context: click.Context) -> None:
     help="What started the job. Only `nightly` counts as the scheduled run.  [default: detected]",
 )
 @_NATIVE
-@click.option(
+@job_input(
     "--time-limit",
     metavar="DURATION",
     default=str(DEFAULT_TIME_LIMIT),

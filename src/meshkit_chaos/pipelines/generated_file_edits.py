@@ -19,7 +19,7 @@ from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 
 _FREE_KEY: Final = re.compile(
     r"\.(?:runs-on|runner|pool|workspace|container|image|services|tags|displayName|description|retention-days"
-    r"|expire_in|timeout|timeout-minutes|(?:t|cancelT)imeoutInMinutes|RUNNER_\w+_TIMEOUT|concurrency\.queue)$"
+    r"|expire_in|timeout|timeout-minutes|(?:t|cancelT)imeoutInMinutes|RUNNER_\w+_TIMEOUT|CHAOS_TIME_LIMIT|concurrency\.queue)$"
 )
 """The ends of the key paths that may be added, changed or removed. Another rule checks ``queue``."""
 _FREE_ADDITION: Final = re.compile(
