@@ -9,6 +9,8 @@ import pytest
 from act_runner import ROOT, git
 from team_repository import job_results
 
+from meshkit_chaos.cli.app import run
+
 
 def add_environment(team, settings="environments: [simulated-mesh.yaml, big.yaml]"):
     Path("big.yaml").write_text(Path("simulated-mesh.yaml").read_text().replace("name: simulated-mesh", "name: big"))
@@ -97,12 +99,13 @@ def test_invalid_options_run_nothing(team, option):
     assert (team.ci("run", "--build=HEAD", option), job_results()) == (4, [])
 
 
-@pytest.mark.parametrize(("words", "ran"), [((), False), (("--deployed",), True)])
-def test_a_running_system_needs_the_option_deployed(team, words, ran):
+@pytest.mark.parametrize(("value", "ran"), [("", False), ("false", False), ("no", False), ("true", True), ("yes", True)])
+def test_a_running_system_needs_the_input_deployed(team, monkeypatch, value, ran):
     """The project key describes the pipeline's own commit."""
     team.add_settings("environments: [staging]\ndeployed: true")
     commit = team.push()
-    assert team.ci("run", f"--build={commit}", *words) == (4 if ran else 2), team.log
+    monkeypatch.setenv("CHAOS_DEPLOYED", value)
+    assert team.ci("run", f"--build={commit}") == (4 if ran else 2), team.log
     assert any("--deployed" in step["command"] for step in team.result["steps"]) is ran
 
 
@@ -127,3 +130,11 @@ def test_the_release_finds_the_binaries_of_a_given_build(team, monkeypatch):
     assert team.ci("gate", f"--subject=commit={commit}", "--digest=tested") == 0, team.log
     digest = Path("chaos-binaries/mesh/SHA256SUMS").read_text().split()[0]
     assert (team.result["outputs"]["digest"], team.result["outputs"]["run"], len(job_results())) == (digest, "77", 2)
+
+
+@pytest.mark.parametrize("platform", ["github", "azure"])
+def test_only_a_project_with_a_running_system_gets_the_input_deployed(team, platform):
+    """GitLab needs no declaration for a variable."""
+    for environment, has_input in (("simulated-mesh.yaml", False), ("staging", True)):
+        assert run(["pipelines", "init", platform, "--force", f"--env={environment}"]) == 0
+        assert ("deployed" in next(Path().rglob("chaos-on-demand.yml")).read_text()) is has_input

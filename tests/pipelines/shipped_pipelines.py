@@ -46,6 +46,7 @@ FULL_SETTINGS = with_changes(
 CLUSTER_SETTINGS = with_changes(
     FULL_SETTINGS,
     shards=1,
+    has_running_system=True,
     environments=(),
     history="postgresql://chaos@db.example/chaos",
     artifacts="s3://bucket/chaos",

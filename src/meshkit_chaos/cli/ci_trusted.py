@@ -103,7 +103,8 @@ def report_command(
     "--digest",
     metavar="FILE|SHA256",
     multiple=True,
-    help=f"With `match: digest`, a binary to release, or `{TESTED}` for the commit's last tested binaries. Can be repeated.",
+    help=f"A binary to release, or `{TESTED}` for the commit's last tested binaries. Required by `match: digest`. Can be "
+    "repeated.",
 )
 @job_input("--override-scenario", default="", help="Override this scenario's failure for this pipeline run, once approved.")
 @job_input("--override-objective", default="", help="The objectives that the scenario missed, separated by spaces.")
