@@ -20,7 +20,7 @@ steps:
   - template: chaos-prepare.yml
   - ${{ if eq(parameters.trigger, 'nightly') }}:
       - task: DownloadPipelineArtifact@2
-        continueOnError: "true"
+        continueOnError: true
         inputs: {itemPattern: chaos-start-*/**, targetPath: $(System.DefaultWorkingDirectory)/chaos-start}
   - bash: exec meshkit-chaos ci run --trusted-branch main
     displayName: Run the scenarios

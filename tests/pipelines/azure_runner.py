@@ -136,7 +136,7 @@ class Agent:
                 continue
             name = step.get("displayName") or step.get("task") or next(iter(step))
             ran.steps.append(name)
-            if not self._step(step, work, environment, ran) and step.get("continueOnError") != "true":
+            if not self._step(step, work, environment, ran) and not step.get("continueOnError"):
                 ran.result = "Failed"
                 ran.failed.append(name)
         self.variables = common

@@ -139,7 +139,7 @@ def test_nightly_run_of_two_clusters_on_azure(tmp_path: Path) -> None:
     assert list_result_clusters(agent.artifacts) == ["eu-1", "us-1"]
     own = ("eu-1 has [eu] [token]", "us-1 has [us] []")
     assert pop_commands_with_secrets(tmp_path) == {f"{command} of {one}" for command in ("run", "recover") for one in own}
-    assert agent.run("chaos-on-demand.yml", {"cluster": "us-1"})["chaos"].failed == []
+    assert agent.run("chaos-on-demand.yml", {"cluster": "us-1"})["chaos_2"].failed == []
     assert pop_commands_with_secrets(tmp_path) == {f"{command} of {own[1]}" for command in ("run", "recover")}
     assert [job.said for job in agent.run("chaos-recover.yml").values() if job.failed] == []
     assert pop_commands_with_secrets(tmp_path) == {f"recover of {one}" for one in own}
