@@ -122,7 +122,7 @@ def in_given_build(
         raise CannotRun(message, hint=f"the scenarios are: {known}")
     retest, out = plan_retest(git, chosen, given), choose_results_directory(options.out).absolute()
     history = target.history if ":" in target.history else str(Path(target.history).absolute())
-    labels = {"commit": git.build, "branch": git.source.branch} | options.subject
+    labels = {"commit": git.build, "branch": git.source.branch or "unmerged"} | options.subject
     logger.info(f"testing commit {git.build[:12]} with the scenarios {chosen[0].where}")
     with sharing_checkout() as shared, checked_out(git, retest, results=out) as root:
         if retest.environment:
@@ -175,9 +175,7 @@ def plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: str
     first = scenarios[0]
     files = {file: git.checkout.read(first.commit, file) or b""}
     wanted = given or first.environment
-    own = next((one.environment for one in git.scenarios_at(git.build) if one.environment), "")
-    is_renamed = not given and wanted not in git.list_files(git.build)
-    path = own if is_renamed and own else wanted
+    path = wanted if given or wanted in git.list_files(git.build) else _find_former_path(git, wanted)
     description = git.load_environment(git.build, path)
     if required := git.load_environment(first.commit, wanted):
         if description is None:
@@ -191,6 +189,13 @@ def plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: str
         files={name: data for name, data in files.items() if data != git.checkout.read(git.build, name)},
         description=description,
     )
+
+
+def _find_former_path(git: GitScenarios, path: str) -> str:
+    """Return the build's version of an environment file that has moved: its only one, or the only one with that name."""
+    own = {one.environment for one in git.scenarios_at(git.build) if one.environment}
+    found = own if len(own) == 1 else {one for one in own if Path(one).name == Path(path).name}
+    return found.pop() if len(found) == 1 else path
 
 
 def _merge_environment(
