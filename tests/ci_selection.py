@@ -120,6 +120,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "pipelines/test_azure_pipelines.py::test_rerun_publishes_again_but_failure_still_blocks": 0,
     "pipelines/test_gated_release.py::test_earlier_workflows_keep_working_and_their_results_survive_an_upgrade": 1,
     "pipelines/test_gated_release.py::test_green_night_red_night_blocked_release_override_and_release": ("git",),
+    "pipelines/test_gated_release.py::test_the_build_input_alone_opens_the_gate": 1,
     "pipelines/test_github_workflows.py::test_a_nightly_builds_its_native_binaries_and_runs_exactly_those": 0,
     "pipelines/test_github_workflows.py::test_composite_action_runs_in_user_workflow": ("3/3-failure",),
     "pipelines/test_gitlab_pipelines.py::test_each_job_recovers_with_its_own_installation_and_removes_it": 1,
