@@ -90,9 +90,7 @@ def test_only_cluster_jobs_reference_cluster_secrets() -> None:
     texts = [text for place, text in render_user_pipelines(CLUSTER_SETTINGS).items() if place.startswith(".github/workflows")]
     jobs = [job for text in texts for job in parse_workflow_cached(text)["jobs"].values()]
     holders = [job for job in jobs if "secrets.KUBECONFIG" in str(job) or "secrets.MESH_TOKEN" in str(job)]
-    assert [job["environment"] for job in holders] == [
-        f"chaos-cluster-${{{{ {source}.cluster }}}}" for source in ("matrix", "inputs", "matrix")
-    ]
+    assert [job["environment"] for job in holders] == ["chaos-cluster-${{ matrix.cluster }}"] * 3
     assert all(job["permissions"] == {"contents": "read"} and "SLACK_TOKEN" not in str(job) for job in holders)
     assert not any("secrets[" in text for text in texts)
 
@@ -141,7 +139,7 @@ def test_nightly_run_of_two_clusters_on_azure(tmp_path: Path) -> None:
     assert list_result_clusters(agent.artifacts) == ["eu-1", "us-1"]
     own = ("eu-1 has [eu] [token]", "us-1 has [us] []")
     assert pop_commands_with_secrets(tmp_path) == {f"{command} of {one}" for command in ("run", "recover") for one in own}
-    assert agent.run("chaos-on-demand.yml", {"cluster": "us-1"})["chaos"].failed == []
+    assert agent.run("chaos-on-demand.yml", {"cluster": "us-1"})["chaos_2"].failed == []
     assert pop_commands_with_secrets(tmp_path) == {f"{command} of {own[1]}" for command in ("run", "recover")}
     assert [job.said for job in agent.run("chaos-recover.yml").values() if job.failed] == []
     assert pop_commands_with_secrets(tmp_path) == {f"recover of {one}" for one in own}
