@@ -36,6 +36,8 @@ nav:
       - reference/environments.md
       - reference/evaluation.md
       - reference/gate-rules.md
+      - reference/overrides.md
+      - reference/release-comparison.md
       - reference/notification-rules.md
       - reference/journal.md
   - Background: [glossary.md, accuracy.md, design-choices.md, compatibility.md]

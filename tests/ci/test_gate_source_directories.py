@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 from gate_commands import follow, record
+from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.execution.checkout_mismatch import find_edited_sources, find_other_checkout
 from source_directory_project import BUG, ENVIRONMENT, MAIN, RUN, write_project
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.commit_builds.hidden_edits import list_hidden_edits
 from meshkit_chaos.input_files import load_environment_file
 
 pytestmark = pytest.mark.slow

@@ -42,6 +42,12 @@ def commit_and_push():
     return git("rev-parse", "HEAD")
 
 
+def commit_fix():
+    """Commit a change to the system, so that no earlier failure stays with the new build."""
+    Path("code").write_text(git("rev-parse", "HEAD"))
+    return commit_and_push()
+
+
 def imported_run(*words, commit="HEAD", branch="main"):
     """Run the scenarios, import the results and return the results directory."""
     return run_and_import("run", *words, "--subject", f"commit={commit}", "--subject", f"branch={branch}")

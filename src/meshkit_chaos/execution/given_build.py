@@ -17,6 +17,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
+from msgspec import structs
+
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.commit_builds.worktree_cleanup_main import remove_worktree
@@ -124,6 +126,8 @@ def in_given_build(
     history = target.history if ":" in target.history else str(Path(target.history).absolute())
     labels = {"commit": git.build, "branch": git.source.branch or "unmerged"} | options.subject
     logger.info(f"testing commit {git.build[:12]} with the scenarios {chosen[0].where}")
+    if not options.deployed:
+        _reject_foreign_binaries(git, retest)
     with sharing_checkout() as shared, checked_out(git, retest, results=out) as root:
         if retest.environment:
             target = replace(target, environment=os.path.relpath(root / retest.environment))
@@ -139,6 +143,18 @@ def in_given_build(
             replace(target, file=Path(os.path.relpath(root / chosen[0].file)), history=history),
             replace(options, selection=retest.scenarios, tags=(), subject=subject, supplied=tuple(retest.files), out=out),
         )
+
+
+def _reject_foreign_binaries(git: GitScenarios, retest: Retest) -> None:
+    """A member's binary that neither git nor a command supplies was built from whatever is checked out."""
+    if retest.description is None or git.checkout.resolve("HEAD") == git.build:
+        return
+    for path in source_paths(structs.replace(retest.description, dependencies=())):
+        if not is_outside(path) and not any(matches(name, (path,)) for name in git.list_files(git.build)):
+            raise CannotRun(
+                f"nothing was run: commit {git.build[:12]} does not have the binary {path}, and no command builds it",
+                hint="give the binary a `build` command; or put that commit's binary there, and pass --deployed",
+            )
 
 
 def _build(environment: str, target: TargetOptions, cleanup: contextlib.ExitStack) -> Path | None:

@@ -281,9 +281,9 @@ def _deleted_override_snapshots(override: Override) -> list[OverridesSnapshot]:
 
 
 def _with_measured_time(result: PastScenario, ns: int) -> PastScenario:
-    """Return a copy of a scenario result with every objective's measured recovery time set to ``ns``."""
+    """Return a copy of a scenario result with every objective's measured recovery time set to ``ns``, over its limit."""
     runs = tuple(
-        structs.replace(run, objectives=tuple(structs.replace(found, lo=ns, hi=ns) for found in run.objectives))
+        structs.replace(run, objectives=tuple(structs.replace(found, lo=ns, hi=ns, limit=ns // 2) for found in run.objectives))
         for run in result.runs
     )
     return structs.replace(result, runs=runs)

@@ -111,6 +111,8 @@ def _select_threads(decision: Decision, existing: dict[str, Thread]) -> list[Thr
     )
     if decision.unmerged and not branch:
         return [build_thread]
+    if decision.open:  # an earlier decision on this build may not have known its branch
+        others += (one for key, one in existing.items() if key.endswith(f":{short_hash(decision.subject, decision.digests)}"))
     if decision.open and (on_branch := _gate_branch_keys(decision)):
         others += (one for one in existing.values() if one.last is not None and one.last.gate_branch in on_branch)
     closed = [one for one in (own, *others) if _is_gate_closed(one) and not _is_of_older_build(decision, one)]

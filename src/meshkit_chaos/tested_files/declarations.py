@@ -11,7 +11,7 @@ import posixpath
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Final
 
 from msgspec import structs
@@ -56,15 +56,17 @@ class Declarations:
         return matches(path, self.sources) or not matches(path, self.other_projects)
 
     def select_new_files(self, untracked: Iterable[str], tracked: Collection[str]) -> list[str]:
-        """Return the untracked files that count: those in a declared path, or beside a system file with the same suffix."""
+        """Return the untracked files that count: those in a declared path, or near a system file with the same suffix."""
         kinds = {_kind_of(path) for path in tracked if posixpath.splitext(path)[1] and self.is_system(path)}
-        return [
-            path
-            for path in untracked
-            if (_kind_of(path) in kinds or matches(path, (*self.inputs, *self.sources)))
-            and self.is_system(path)
-            and not any(map(has_skipped_name, path.split("/")))
-        ]
+        declared = [one for one in (*self.inputs, *self.sources) if one != "."]
+
+        def has_relative(path: str) -> bool:
+            folder, suffix = _kind_of(path)
+            folders = (folder, *map(str, PurePosixPath(folder).parents))  # "." is not the root's name, so it matches nothing
+            return any((one, suffix) in kinds for one in folders)
+
+        found = (path for path in untracked if (has_relative(path) or matches(path, declared)) and self.is_system(path))
+        return [path for path in found if not any(map(has_skipped_name, path.split("/")))]
 
 
 def read_declarations(

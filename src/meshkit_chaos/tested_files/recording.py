@@ -10,7 +10,7 @@ from msgspec import structs
 
 from meshkit_chaos.input_files import load_environment_if_valid, read_environment_sources
 from meshkit_chaos.native_binaries.binary_requirement_verification import NotReadable, digest_of
-from meshkit_chaos.native_binaries.directory_content import hash_content, list_build
+from meshkit_chaos.native_binaries.directory_content import hash_content, is_skipped, list_build
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.tested_files.checkout import DELETED, Checkout, is_outside
@@ -64,6 +64,7 @@ class FilesOfCommit:
     def find_edits(self) -> FileList:
         """Return the working tree's changes since the commit, including the new files that count."""
         new = self.declared.select_new_files(self.checkout.list_untracked(), self._tracked)
+        new = [path for path in new if not any(is_skipped(self.checkout.root / one) for one in Path(path).parents[:-1])]
         return self.checkout.list_edits(self.commit) | self.checkout.hash_files(new)
 
     def find_edited_system_files(self) -> tuple[str, ...]:
