@@ -1,12 +1,15 @@
-"""An independent model of whether a commit may be released, based on what really happened in a repository.
+"""The ten gate rules, stated over what really happened in a repository. This module imports nothing from the product.
 
-This module imports nothing from the product. A scenario is identified by its *lineage*, a number that a rename does not change.
-Times are in seconds.
+A scenario is identified by its *lineage*, a number that a rename does not change. All times are in seconds.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+
+HOUR, DAY = 3600, 86400
+FRESH, NIGHTS, SERIES = 36 * HOUR, 10, 11
+CLUSTERS = ("eu", "us")
 
 
 @dataclass(frozen=True)
@@ -16,121 +19,128 @@ class Scenario:
     limit: int
     was: str = ""
     hold: int = 5
-
-
-@dataclass(frozen=True)
-class Layout:
-    """A commit's file locations and environment features. ``second_metric`` is whether its scenarios use a second metric."""
-
-    scenario_file: str = "chaos-scenarios.yaml"
-    environment_file: str = "mesh.yaml"
-    members: int = 3
-    second_metric: bool = False
-    store: bool = False
-
-
-@dataclass(frozen=True)
-class Site:
-    """One of several environment files, and whether the project lists it."""
-
-    lineage: int
-    file: str
-    class_name: str
-    members: int
-    takes: int
-    listed: bool = True
+    spread: bool = False
 
 
 @dataclass(frozen=True)
 class Commit:
-    """A commit in the model. ``takes`` is the time that its system needs to recover, and ``sources`` versions two programs."""
+    """A commit that was made on ``branch``. Commits with equal ``code`` have the same system."""
 
-    parents: tuple[str, ...]
-    scenarios: tuple[Scenario, ...]
-    takes: int
-    layout: Layout = Layout()
-    sources: tuple[int, int] = (0, 0)
-    sites: tuple[Site, ...] = ()
+    parent: str = ""
+    scenarios: tuple[Scenario, ...] = ()
+    code: int = 0
+    branch: str = "main"
 
 
 @dataclass(frozen=True)
-class Measurement:
-    """A run of this project that really tested ``commit``, with the limit that it was evaluated against."""
+class Result:
+    """The runs of one scenario under a commit's label. Each took the same time. ``edited``: the system was not the commit's."""
 
     commit: str
-    lineage: int
+    scenario: Scenario
+    cluster: str
+    at: float
     took: int
-    limit: int
-    hold: int
-    site: int = 0
-    members: int = 0
+    runs: int
+    edited: bool
+
+
+@dataclass(frozen=True)
+class Override:
+    commit: str
+    lineage: int
+    within: float
+    expires: float
+
+
+def night(at: float) -> int:
+    return int(at - 12 * HOUR) // DAY
 
 
 @dataclass
-class RepositoryModel:
-    """The true state of a repository.
+class Life:
+    """``listed`` is whether the policy lists the release branch. ``overrides`` are those that were merged into main."""
 
-    ``listed`` is whether the policy lists ``release/*``. ``accepted`` holds the commit and lineage of each merged override.
-    """
-
-    listed: bool
+    listed: bool = False
     commits: dict[str, Commit] = field(default_factory=dict)
     branches: dict[str, str] = field(default_factory=dict)
-    measured: list[Measurement] = field(default_factory=list)
-    accepted: set[tuple[str, int]] = field(default_factory=set)
+    results: list[Result] = field(default_factory=list)
+    overrides: list[Override] = field(default_factory=list)
 
-    def ancestors(self, commit: str) -> set[str]:
-        """Return the commit and all its ancestors."""
-        found, fresh = set(), {commit}
-        while fresh:
-            found |= fresh
-            fresh = {parent for one in fresh for parent in self.commits[one].parents} - found
-        return found
+    def broken_rules(self, build: str, now: float) -> set[int]:
+        """Return the numbers of the rules that close the gate."""
+        required = {one.lineage: one for one in self.required(build)}
+        failed = {one.scenario.lineage for one in self.results if one.commit == build}
+        limits = {lineage: self._accepted(build, lineage, required.get(lineage), now) for lineage in {*required, *failed}}
+        broken = {5 for lineage, limit in limits.items() if self._failures(build, lineage, required.get(lineage)) and not limit}
+        for scenario in required.values():
+            for cluster in CLUSTERS:
+                own = [one for one in self._valid(scenario, cluster) if one.commit == build]
+                if not any(any(limits.values()) or now - one.at <= FRESH for one in own):  # rules 3 and 8
+                    broken.add(3)
+                if self._lacks_series(build, scenario, cluster, max(scenario.limit, limits[scenario.lineage]), now):
+                    broken.add(6)
+        return broken
 
-    def may_release(self, commit: str) -> bool:
-        return any(all(self._proved(commit, one) for one in required) for required in self.requirements(commit))
+    def required(self, build: str) -> tuple[Scenario, ...]:
+        """Rule 2."""
+        branch = self.commits[build].branch
+        if branch == "main" or self.listed:
+            return self.commits[self.branches[branch]].scenarios
+        return next(self.commits[one].scenarios for one in self.line(build) if self.commits[one].branch == "main")
 
-    def requirements(self, commit: str) -> list[tuple[Scenario, ...]]:
-        """Return the scenarios required by each branch that the commit may belong to.
+    def line(self, commit: str) -> list[str]:
+        """Return a commit and its ancestors, newest first."""
+        return [commit, *self.line(self.commits[commit].parent)] if commit else []
 
-        A hotfix belongs only to its release branches.
-        """
-        on_main, found = self.ancestors(self.branches["main"]), []
-        for name, tip in self.branches.items():
-            own = self.ancestors(commit) - self.ancestors(tip)
-            on_top = not own & on_main and bool(self.ancestors(commit) - own - on_main)
-            if own and not on_top:
+    def _of(self, lineage: int) -> list[Result]:
+        return [one for one in self.results if one.scenario.lineage == lineage]
+
+    def _valid(self, required: Scenario, cluster: str) -> list[Result]:
+        """Rule 3: the results of their commits' own systems, under a test that was at least as hard as required."""
+        found = (one for one in self._of(required.lineage) if one.cluster == cluster and not one.edited)
+        return [one for one in found if one.scenario.hold >= required.hold]
+
+    def _is_same_system(self, result: Result, commit: str) -> bool:
+        return not result.edited and self.commits[result.commit].code == self.commits[commit].code
+
+    def _failures(self, build: str, lineage: int, required: Scenario | None) -> list[Result]:
+        """Rules 5 and 7: the build's own misses, and other commits' failures of the same system under the required test."""
+
+        def blocks(one: Result) -> bool:
+            if one.commit == build:
+                return one.took > min(one.scenario.limit, (required or one.scenario).limit)
+            if required is None or not self._is_same_system(one, build):
+                return False
+            return one.took > max(one.scenario.limit, required.limit) and one.scenario.hold <= required.hold
+
+        return list(filter(blocks, self._of(lineage)))
+
+    def _accepted(self, build: str, lineage: int, required: Scenario | None, now: float) -> float:
+        """Rule 8: the time up to which an override accepts the build's failures, or 0 if none accepts all of them."""
+        times = [one.took for one in self._failures(build, lineage, required)]
+        valid = (one for one in self.overrides if (one.commit, one.lineage) == (build, lineage) and now < one.expires)
+        return next((one.within for one in valid if times and max(times) < one.within), 0)
+
+    def _lacks_series(self, build: str, required: Scenario, cluster: str, limit: float, now: float) -> bool:
+        """Rule 6."""
+        line, results = self.line(build), [one for one in self._of(required.lineage) if one.cluster == cluster]
+        for failure in results:
+            is_recent = night(now) - night(failure.at) < NIGHTS and failure.commit in line[1:]
+            if not (required.spread and is_recent and failure.took > max(limit, failure.scenario.limit)):
                 continue
-            if self.listed and name.startswith("release/"):
-                found.append(self.commits[tip].scenarios)
-            elif not self.listed and name.startswith(("release/", "release-")):
-                fork = self.branches["main"]
-                while fork not in self.ancestors(commit):
-                    fork = self.commits[fork].parents[0]
-                found.append(self._with_additions(self.commits[fork].scenarios, commit))
-        return found if found and commit not in on_main else [*found, self.commits[self.branches["main"]].scenarios]
-
-    def _with_additions(self, inherited: tuple[Scenario, ...], commit: str) -> tuple[Scenario, ...]:
-        lineages = {one.lineage for one in inherited}
-        return (*inherited, *(one for one in self.commits[commit].scenarios if one.lineage not in lineages))
-
-    def _proved(self, commit: str, required: Scenario) -> bool:
-        runs = [one for one in self.measured if (one.commit, one.lineage) == (commit, required.lineage)]
-        in_time = all(one.took < min(one.limit, required.limit) for one in runs)
-        full = [one for one in runs if one.hold >= required.hold]
-        sites = self._required_sites(commit).items()
-        everywhere = all(any(one.site == site and one.members >= members for one in full) for site, members in sites)
-        return bool(full) and everywhere and (in_time or (commit, required.lineage) in self.accepted)
-
-    def _required_sites(self, commit: str) -> dict[int, int]:
-        """Return the number of members that a run needs in each environment that main lists, or that only the build has.
-
-        An environment that the build lacks is not required. A release branch may keep a smaller one.
-        """
-        tip = self.branches["main"]
-        own = {one.lineage: one for one in self.commits[commit].sites}
-        known = {site.lineage for one in self.ancestors(tip) for site in self.commits[one].sites}
-        has_releases = any(name.startswith("release") for name in self.branches)
-        listed = [one for one in self.commits[tip].sites if one.listed and one.lineage in own]
-        added = [one for one in own.values() if one.listed and one.lineage not in known]
-        return {one.lineage: 0 if has_releases else one.members for one in (*listed, *added)}
+            between = line[: line.index(failure.commit)]
+            later = [one for one in results if one.commit in between]
+            passes = 0
+            for one in (one for one in later if one.commit == build or not self._is_same_system(failure, one.commit)):
+                if (
+                    one.took > min(one.scenario.limit, required.limit)
+                    and not one.took < limit > required.limit
+                    and not one.edited
+                ):
+                    passes = 0
+                elif one in self._valid(required, cluster):
+                    passes += one.runs
+            if passes < SERIES:
+                return True
+        return False

@@ -62,11 +62,11 @@ class PolicyRepository(Repository):
         indicators = {"one-leader": {"promql": "sum(etcd_server_is_leader)", "good": "== 1"}}
         scenarios = {"version": 1, "environment": "a.yaml", "indicators": indicators, "scenarios": [scenario]}
         places = [{"id": name[0], "environment": name} if self.layout == "clusters" else name for name in self.behaviours]
-        project = {"version": 1} | ({} if self.layout == "single" else {self.layout: places})
+        project = {"version": 1, "stamps": list(self.behaviours)} | ({} if self.layout == "single" else {self.layout: places})
         for name, document in (("gate", policy), ("scenarios", scenarios), ("project", project)):
             self.log(json.dumps(document))
             Path(f"chaos-{name}.yaml").write_text(json.dumps(document))
-        return Commit((), (), FAST)
+        return Commit()
 
     def write(self, _: Commit) -> None:
         for name, behaviour in self.behaviours.items():
@@ -109,7 +109,7 @@ class PolicyRepository(Repository):
         is_slower = {"healthy", "flaky"}.isdisjoint(self.behaviours.values()) and self.requirement["regression"] == "on"
         return reasons + ["it is slower"] * (is_slower and (commit, counted[0]) not in self.overridden)
 
-    def ask(self, commit: str, *_: str) -> dict:
+    def ask(self, commit: str) -> dict:
         refs = ("--policy-ref=origin/main", "--overrides-ref=origin/main")
         decision = json.loads(self.tool("gate", "check", *refs, f"--subject=commit={commit}", "--format=json")[1])
         self.log(*(f"  {one['code']}: {one['sentence']} | {one['remedy']}" for one in decision["items"]))
@@ -120,17 +120,20 @@ class PolicyRepository(Repository):
             self.wrong(f"the gate opened, but {', and '.join(reasons)}")
         return decision
 
-    def carry_out(self, commit: str, line: str, _: str) -> None:
+    def choose_commands(self, commands: list[str]) -> list[str]:
+        return self.rng.sample(commands, min(1, len(commands)))
+
+    def carry_out(self, commit: str, line: str) -> None:
         if override := re.search(r" gate override s (.+?) --", line):
             self.merge_override(line)
             self.overridden |= {(commit, name) for name in override[1].split() if "--failing-nights" not in line}
         elif " history invalidate " in line:
             self.tool(*shlex.split(line.replace("…", "undecided"))[1:])
         else:
-            self.git("checkout", "-q", "-f", "--detach", commit)
             self.run(commit, *shlex.split(line.rpartition("meshkit-chaos ")[2]))
 
     def live(self) -> None:
+        self.start()
         for _ in range(2):
             self.behaviours = {name: self.rng.choice(list(BEHAVIOURS)) for name in self.behaviours}
             self.log(str(self.behaviours))
