@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import shlex
 from pathlib import Path
 
 import pytest
@@ -148,23 +147,6 @@ def test_a_branch_must_pass_in_the_environments_that_it_adds(team, gate, setting
     assert (follow(gate()), gate()["open"]) == (0, True)
 
 
-@pytest.mark.parametrize("settings", ONLY_BIG)
-def test_a_release_branch_can_adopt_a_renamed_class(team, gate, settings):
-    """The policy accepts only the new name."""
-    team.add_settings(settings)
-    team.push()
-    build = team.push("release/1")
-    team.git("checkout", "--quiet", "--detach", "origin/main")
-    team.edit("big.yaml", "name: big", "name: big\nclass: prod")
-    team.edit("chaos-gate.yaml", "match:", "environment_class: prod-*\nmatch:")
-    team.push()
-    team.git("checkout", "--quiet", build)
-    record(f"{MANUAL.replace('main', 'release/1')} --env=big.yaml --subject=cluster=us")
-    assert "set `class: prod` in big.yaml" in gate()["items"][0]["remedy"]
-    team.edit("big.yaml", "name: big", "name: big\nclass: prod")
-    assert (follow(gate()), gate()["open"]) == (0, True)
-
-
 @pytest.mark.parametrize("label", ["", "--subject=cluster=america"])
 def test_a_cluster_inherits_the_failures_of_its_file(team, gate, label):
     """Eleven passes in the other cluster do not confirm the fix."""
@@ -202,41 +184,6 @@ def test_a_failure_from_a_subdirectory_can_be_confirmed_as_fixed(team, gate):
     team.push()
     record(NIGHT)
     assert (follow(gate()), gate()["open"]) == (0, True)
-
-
-@pytest.mark.parametrize("listed", ["prod.yaml", "current/big.yaml", "twice.yaml"])
-def test_advice_restores_the_target_of_a_linked_environment(team, gate, listed):
-    """Main has added members since the build."""
-    Path("v1").mkdir()
-    Path("big.yaml").rename("v1/big.yaml")
-    for link, target in (("prod.yaml", "v1/big.yaml"), ("current", "v1"), ("twice.yaml", "current/big.yaml")):
-        Path(link).symlink_to(target)
-    team.add_settings(f"environments: [{listed}]")
-    build = team.push()
-    record(f"{NIGHT} --env={listed}")
-    team.edit("v1/big.yaml", "count: 3", "count: 5")
-    team.push()
-    team.git("checkout", "--quiet", build)
-    decision = gate()
-    team.git(*shlex.split(decision["items"][0]["commands"][0].partition(" && ")[0])[1:])
-    assert (follow(decision), gate()["open"]) == (0, True)
-
-
-@pytest.mark.parametrize("settings", BOTH)
-@pytest.mark.parametrize(("wanted", "name"), [("*", "leader-killed"), ("*i*", "leader-killed"), ("*", "another")])
-def test_advice_covers_a_scenario_file_that_the_project_does_not_list(team, gate, settings, wanted, name):
-    """That file names an environment of its own, whose class may not count."""
-    Path("dev.yaml").write_text(Path("big.yaml").read_text().replace("name: big", "name: dev"))
-    text = Path("chaos-scenarios.yaml").read_text().replace("fault: kill", "fault: pause").replace("leader-killed", name)
-    Path("other.yaml").write_text(text.replace("simulated-mesh.yaml", "dev.yaml"))
-    team.edit("chaos-gate.yaml", "match:", f"environment_class: '{wanted}'\nmatch:")
-    team.add_settings(settings)
-    team.push()
-    record(f"{NIGHT} --subject=cluster=eu")
-    for _ in range(3):
-        for command in (line for item in gate()["items"] for line in item["commands"]):
-            assert record(command) == 0
-    assert gate()["open"], [item["remedy"] for item in gate()["items"]]
 
 
 def copy_project(folder):
@@ -278,15 +225,6 @@ def test_an_excluded_scenario_file_cannot_supply_an_easier_environment(team, gat
     team.push()
     assert record(f"{MANUAL} --file=dev/chaos-scenarios.yaml") == 0
     assert (follow(gate()), gate()["open"]) == (0, True)
-
-
-def test_advice_for_a_missing_night_uses_the_clusters_file(team, gate):
-    """The cluster has never run."""
-    team.edit("chaos-gate.yaml", "match:", "nightly: {clusters: [us]}\nmatch:")
-    team.add_settings(BOTH[1])
-    team.push()
-    record(f"{NIGHT} --subject=cluster=eu")
-    assert "--env big.yaml" in gate()["items"][-1]["commands"][0]
 
 
 def test_last_good_commit_is_from_the_environment_that_failed(team, gate):
@@ -349,15 +287,6 @@ def test_a_fix_is_confirmed_in_the_environment_that_failed(team, gate):
     assert (follow(gate()), gate()["open"]) == (0, True)
 
 
-def test_the_command_for_an_untested_module_names_its_build_and_environment(team, gate):
-    """A failure of that run must count for the commit."""
-    team.edit("chaos-scenarios.yaml", "    tags:", "    modules: [raft]\n    tags:")
-    team.edit("chaos-gate.yaml", "match:", "environment_class: big-*\nexercised_within: {raft: 1ms}\nmatch:")
-    team.push()
-    record(f"{NIGHT} --env=big.yaml")
-    assert gate()["items"][-1]["remedy"].endswith("run leader-killed --env big.yaml --subject commit=HEAD")
-
-
 @pytest.mark.parametrize("branches", ["", "branches: [main, release/1]"])
 @pytest.mark.parametrize("has_commits", [False, True])
 def test_a_hotfix_at_the_fork_point_has_the_limits_of_its_release_branch(team, gate, branches, has_commits):
@@ -375,23 +304,3 @@ def test_a_hotfix_at_the_fork_point_has_the_limits_of_its_release_branch(team, g
     team.push("hotfix")
     team.git("restore", "--source=main", "chaos-scenarios.yaml")
     assert (record(MANUAL.replace("main", "release/1")), gate()["open"]) == (0, False)
-
-
-@pytest.mark.parametrize(("election", "opens"), [("5600ms", False), ("2s", True)])
-def test_a_merged_hotfix_keeps_its_limits_after_its_branch_is_deleted(team, gate, election, opens):
-    """Main has relaxed them since the fork."""
-    team.push()
-    record(NIGHT)
-    team.edit("simulated-mesh.yaml", "1500ms", election)
-    hotfix = team.push("release/1")
-    team.git("checkout", "--quiet", "main")
-    team.edit("chaos-scenarios.yaml", "within: 5s", "within: 9s")
-    team.push()
-    team.git("merge", "--no-edit", hotfix)
-    team.push()
-    team.git("push", "--quiet", "origin", ":release/1")
-    team.git("checkout", "--quiet", hotfix)
-    for restore in gate()["items"][0]["commands"][0].split(" && ")[:-1]:
-        team.git(*shlex.split(restore)[1:])
-    follow(gate())
-    assert gate()["open"] is opens

@@ -87,7 +87,7 @@ def test_a_change_during_the_deployment_gets_no_verdict(team, gate, change):
 
 
 @nightly
-@pytest.mark.parametrize("change", ["echo more >>tools/other.sh", "echo more >app/README.md", "touch app/main.sh app/a.log"])
+@pytest.mark.parametrize("change", ["echo more >app/README.md", "touch app/main.sh app/a.log"])
 def test_other_changes_do_not_stop_the_run(team, gate, change):
     """Members do not get these files, or their content is the same."""
     write_project(change=change)

@@ -141,7 +141,7 @@ def test_every_rerun_uses_a_limit_that_was_relaxed_since_the_build(team, gate, o
     assert record(f"meshkit-chaos run --subject=commit={build} --subject=branch=main") == 0
     commands = [command for item in gate(build)["items"] for command in item["commands"]]
     assert commands
-    assert all(command.startswith("git restore") for command in commands)
+    assert all(f"--build {build}" in command for command in commands)
 
 
 @pytest.mark.parametrize("further_commit", [False, True])

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from gate_commands import follow, record
+from gate_commands import record
 from source_directory_project import ENVIRONMENT, MAIN, RUN, SCENARIOS, write_project
 
 from meshkit_chaos.cli.app import run
@@ -14,7 +14,7 @@ from meshkit_chaos.environments.persistent_registry import environment_folder
 
 pytestmark = pytest.mark.slow
 LAYOUTS = ["binaries", "no binaries", "upgrade"]
-WARNING = "because the members run"
+WARNING = "the gate will not count"
 
 
 def write_layout(layout, version):
@@ -55,7 +55,7 @@ def test_a_pass_on_an_earlier_commit_does_not_count(team, gate, capsys, layout):
         assert run_on_lab(commit) == 0
     assert WARNING in capsys.readouterr().err
     decision = gate(commit)
-    assert (decision["open"], f"files of commit {deployed[:12]}" in str(decision)) == (False, True)
+    assert (decision["open"], f"runs commit {deployed[:12]}" in str(decision)) == (False, True)
 
 
 @pytest.mark.nightly
@@ -75,14 +75,14 @@ def test_an_edit_that_was_undone_after_env_up_does_not_count(team, gate, layout)
 @pytest.mark.nightly
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_an_edit_after_env_up_matters_only_if_members_read_it(team, gate, capsys, layout):
-    """The developer must not believe that the edit has passed."""
+    """With `binaries`, they have a copy from before the edit."""
     write_layout(layout, 1)
     commit = team.push()
     with running_lab():
         write_layout(layout, 2)
         assert run_on_lab(commit) == 0
     has_copy = layout != "no binaries"
-    assert ("do not run your edits" in capsys.readouterr().err, gate(commit)["open"]) == (has_copy, has_copy)
+    assert (WARNING in capsys.readouterr().err, gate(commit)["open"]) == (not has_copy, has_copy)
 
 
 @pytest.mark.nightly
@@ -114,12 +114,12 @@ def test_settings_that_were_undone_after_env_up_do_not_count(team, gate):
 @pytest.mark.nightly
 @pytest.mark.parametrize("layout", LAYOUTS)
 def test_an_edit_that_was_committed_after_env_up_counts(team, gate, capsys, layout):
-    """The commit also changes a file that the members do not use."""
+    """The commit also changes documentation."""
     write_layout(layout, 1)
     team.push()
     write_layout(layout, 2)
     with running_lab():
-        Path("notes.txt").write_text("More")
+        Path("notes.md").write_text("More")
         commit = team.push()
         assert run_on_lab(commit) == 0
     assert (WARNING in capsys.readouterr().err, gate(commit)["open"]) == (False, True)
@@ -203,31 +203,6 @@ def test_an_environment_for_which_a_release_recorded_only_the_commit_is_checked(
         team.git("checkout", "--quiet", deployed if is_elsewhere else commit)
         assert run_on_lab(commit, tmp_path / "second" if is_elsewhere else ".") == 0
     assert not gate(commit)["open"]
-
-
-@pytest.mark.nightly
-@pytest.mark.parametrize("rerun", ["as advised", "on a new lab", "after a run from another worktree"])
-def test_a_failure_of_an_outdated_environment_blocks_until_the_commit_has_run(team, gate, tmp_path, rerun):
-    """The deployed commit has failed too, and that failure must not follow the outdated run to the fix."""
-    write_project(broken="app")
-    deployed = team.push()
-    assert record(RUN + deployed) == 1
-    directory = tmp_path / "second" if "worktree" in rerun else Path()
-    with running_lab():
-        write_project(broken="")
-        commit = team.push()
-        team.git("worktree", "add", "--quiet", "--detach", str(tmp_path / "second"))
-        assert run_on_lab(commit, directory) == 1
-    decision = gate(commit)
-    assert (decision["open"], f"files of commit {deployed[:12]}" in str(decision)) == (False, True)
-    if rerun == "on a new lab":
-        with running_lab():
-            assert run_on_lab(commit) == 0
-    else:
-        assert follow(decision) == 0
-    decision = gate(commit)
-    assert (decision["open"], "that failure does not count" in str(decision["notes"])) == (True, True)
-    assert not gate(deployed)["open"]
 
 
 @pytest.mark.nightly

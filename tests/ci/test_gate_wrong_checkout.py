@@ -1,9 +1,10 @@
-"""Tests that a suggested command proves nothing about a build if it runs in a checkout of another commit."""
+"""Tests that a run proves nothing about a build if it uses the files or binaries of another commit."""
 
 from __future__ import annotations
 
 import contextlib
 import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -52,7 +53,7 @@ def build(team):
     [
         ("server.c", "main", "main", False),
         ("server.c", "main", "main~1", False),
-        ("server.c", "main~1", "main", True),
+        ("server.c", "main~1", "main~1", True),
         ("server.conf", "main~1", "main", False),
         ("chaos-gate.yaml", "main", "main", True),
     ],
@@ -89,36 +90,29 @@ def test_passes_in_another_checkout_do_not_confirm_a_fix(team, gate):
     record(NIGHT)
     team.edit("simulated-mesh.yaml", "election: 2s", "election: 1s")
     team.push()
-    for checkout in ("main", build):
-        team.git("checkout", "--quiet", checkout)
-        assert (follow(gate(build)), gate(build)["open"]) == (0, checkout == build)
+    record(f"run --repeat=11 --subject=commit={build}")
+    assert (follow(gate(build)), gate(build)["open"]) == (0, True)
 
 
-@pytest.mark.usefixtures("build")
-@pytest.mark.parametrize(
-    "settings", ["", "environments: [lab.yaml, plain.yaml]", "clusters: [{id: eu, environment: plain.yaml}]"]
-)
-def test_advice_builds_nothing_for_an_environment_without_binaries(team, gate, settings):
-    """The run whose options it copies had a native build."""
-    Path("plain.yaml").write_text(ENVIRONMENT.partition("binaries")[0] + "command: [sleep, '60']\n")
-    Path("other.yaml").write_text(SCENARIOS.replace("lab.yaml", "plain.yaml").replace("id: killed", "id: other"))
-    team.add_settings(settings)
+def test_a_given_build_is_built_from_its_own_source(team, gate, build):
+    """Main no longer compiles. A pass with a binary of unknown origin does not count, but the suggested command does."""
+    subprocess.run(["gcc", "-o", "chaos-bin/server", "server.c"], check=True)
+    assert record(f"run --allow-commands --subject=commit={build}") == 0
+    assert "binaries whose commit is unknown" in gate(build)["items"][0]["sentence"]
+    Path("chaos-bin/server").unlink()
+    Path("server.c").write_text("broken")
     team.push()
-    assert run(shlex.split("native build --env=lab.yaml --allow-commands --out=chaos-build")) == 0
-    record(f"{NIGHT} --allow-commands --built=chaos-build")
-    commands = [line for item in gate()["items"] for line in item["commands"]]
-    assert commands
-    assert not [line for line in commands if "native build --env plain.yaml" in line]
+    assert (follow(gate(build)), gate(build)["open"]) == (0, True)
 
 
-@pytest.mark.usefixtures("build")
-def test_advice_for_a_missing_night_rebuilds_the_binaries(team, gate):
-    """The cluster has never run, and the checkout may hold an outdated binary."""
-    team.edit("chaos-gate.yaml", "match:", "nightly: {clusters: [eu]}\nmatch:")
-    team.add_settings("clusters: [{id: eu, environment: lab.yaml}]")
+def test_a_given_build_does_not_borrow_the_checkouts_binary(team, capsys):
+    """No command builds it, so it may be of any commit."""
+    Path("lab.yaml").write_text(ENVIRONMENT.replace(", build: [gcc, -o, chaos-bin/server, server.c]", ""))
+    Path("chaos-scenarios.yaml").write_text(SCENARIOS)
+    build = team.push()
     team.push()
-    record(f"{NIGHT} --allow-commands")
-    assert gate()["items"][-1]["commands"][0].startswith("meshkit-chaos native build --env lab.yaml")
+    assert run(["run", "--allow-commands", f"--build={build}", "--policy-ref=origin/main"]) == 2
+    assert "does not have the binary chaos-bin/server" in " ".join(capsys.readouterr().err.split())
 
 
 @pytest.mark.usefixtures("build")

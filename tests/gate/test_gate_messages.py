@@ -16,6 +16,7 @@ from real_repository import (
     APPROVAL_OPTIONS,
     REFS,
     commit_and_push,
+    commit_fix,
     gate_decision,
     imported_run,
     start_repository,
@@ -317,7 +318,7 @@ def test_gate_opened_is_sent_however_the_subject_is_written(first, second):
     commit_and_push()
     imported_run("--env", "slow.yaml")
     ((_, thread),) = gate_messages(*first)
-    commit_and_push()
+    commit_fix()
     imported_run()
     assert gate_messages(*second) == [("gate-opened", thread)]
 
@@ -326,7 +327,7 @@ def test_a_tag_that_is_on_no_branch_does_not_open_the_gate_of_main():
     """An open gate for a tag that is on no branch sends no "gate opened" message for main, but the fix on main does."""
     Path("slow.yaml").write_text(MESH % SLOW)
     good = commit_and_push()
-    commit_and_push()
+    commit_fix()
     imported_run("--env", "slow.yaml")
     ((_, thread),) = gate_messages()
     git("checkout", "-q", "--detach", good)
@@ -334,7 +335,7 @@ def test_a_tag_that_is_on_no_branch_does_not_open_the_gate_of_main():
     imported_run(branch="refs/tags/v1")
     assert (gate_decision()["open"], gate_messages()) == (True, [])
     git("checkout", "-q", "main")
-    commit_and_push()
+    commit_fix()
     imported_run()
     assert gate_messages() == [("gate-opened", thread)]
 

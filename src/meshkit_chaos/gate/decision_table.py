@@ -25,7 +25,7 @@ from meshkit_chaos.gate.outcome import Outcome, Rerun
 from meshkit_chaos.gate.recent_failures import RecentFailures
 from meshkit_chaos.gate.regression_check import check_regression
 from meshkit_chaos.gate.release_comparison import find_objective
-from meshkit_chaos.gate.required_limits import completed_cleanly
+from meshkit_chaos.gate.required_limits import completed_cleanly, is_accepted
 from meshkit_chaos.gate.waivers import Waivers, is_borderline
 from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import prefix_with_cluster
@@ -71,7 +71,8 @@ def _check_failures(case: Case, waivers: Waivers, lacking: Sequence[Outcome]) ->
     if elsewhere := sorted({str(one.place) for one in blocking if one.place != first.place} - {""}):
         sentence += f"; it also failed in {format_list(elsewhere)}"
     # An override must know every time that it has to accept, so the missing runs come first.
-    reruns = [rerun for one in lacking if one.code != "stale" and not _is_about_failure(one) for rerun in one.reruns]
+    unmeasured = (one for one in lacking if one.code != "stale" and not one.acceptable and not _is_about_failure(one))
+    reruns = [rerun for one in unmeasured for rerun in one.reruns]
     complete = [one.result.at for one in case.own if one.result.verdict in ("pass", "fail") and _is_complete(one.result)]
     interrupted = (one for one in blocking if not _is_complete(one.result) and one.result.at >= max(complete, default=0))
     reruns += [Rerun(Slot(one.place, one.defined)) for one in interrupted if one.result.counts][: not reruns]
@@ -194,7 +195,7 @@ def _check_age_and_count(case: Case, slot: Slot, waivers: Waivers, needed: int, 
     if not fresh:
         sentence = f"it passed {Duration((now - newest.at) // 10**9 * 10**9)} ago; at most {limit} is allowed"
         return Outcome(code="stale", rule=3, sentence=sentence, verdict=newest.verdict, about=own[0])
-    counting = (one for one in fresh if not waivers.unaccepted(one, *_NOT_PASSED))
+    counting = (one for one in fresh if not waivers.unaccepted(one, *_NOT_PASSED) or (waivers.accepting and is_borderline(one)))
     if (passed := sum(_is_good(run, waivers) for one in counting for run in one.runs)) >= needed:
         return None
     sentence = f"{format_count(passed, 'run')} passed{' or were accepted' * bool(waivers.accepting)}; {needed} are required"
@@ -206,7 +207,7 @@ def _is_good(run: PastRun, waivers: Waivers) -> bool:
     """Return whether a run completed, and each of its objectives passed or is accepted."""
     counted = [one for one in run.objectives if not one.informational]
     accepted = (
-        one.name in waivers.accepting and (one.verdict == "fail" or one.hi is not None)
+        is_accepted(one, waivers.limits) and (one.verdict == "fail" or one.hi is not None)
         for one in counted
         if one.verdict != "pass"
     )
