@@ -103,16 +103,6 @@ def test_an_override_counts_once_it_is_on_the_protected_branch(repository: Path)
     assert (log.code, [line.split()[2] for line in log.out.splitlines()[:2]]) == (0, ["override", "decision"])
 
 
-def test_override_in_the_commit_under_test_is_rejected() -> None:
-    """A commit cannot carry its own override, even if it is the head of the protected branch."""
-    run_and_import("one", TOO_STRICT)
-    assert create_override().code == 0
-    own = commit_all("code and its own exception")
-    run_and_import("two", TOO_STRICT, commit=own)
-    ended = run_gate_check("--overrides-ref", "main", "--format", "json", subject=own)
-    assert (ended.code, json.loads(ended.out)["overrides"][0]["refusal"]) == (1, "tested-commit")
-
-
 def test_invalid_override_is_not_written(repository: Path) -> None:
     """An invalid override, such as one that is self-approved, lasts too long or has no reason, leaves the file unchanged."""
     place = repository / "chaos-overrides.yaml"

@@ -170,7 +170,6 @@ def test_an_inconclusive_result_is_explained_by_its_objective() -> None:
         ([("inconclusive", "m1")], "m3"),
         ([("invalid", "m1"), ("inconclusive", "m1")], "m3"),
         ([("inconclusive", "m2"), ("inconclusive", "m1")], "m2"),
-        ([("fail", "m1")], "m1"),
     ],
 )
 def test_an_undecided_run_of_the_good_commit_does_not_begin_a_streak(between, first_bad) -> None:

@@ -26,6 +26,7 @@ from meshkit_chaos.history.timeline import commit_hash_of, short_branch
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.tested_files.checkout import is_outside
 
 TIME_HEADROOM: Final = 1.25
 """A suggested override accepts this multiple of the longest time, because the next night may test the same system again."""
@@ -108,19 +109,23 @@ def _is_running(environment: EnvironmentDescription | None) -> bool:
 
 def _choose_environment(case: Case, rerun: Rerun) -> str:
     """Return the suggested command's ``--env``, or "" for the environment that the scenario file names."""
-    git, defined, template = case.sources.git, rerun.slot.defined, _find_template(case, rerun)
-    if not (path := rerun.slot.place.path) and template:
-        usual, then = template.context.redeployed or template.context, commit_hash_of(template)
-        was_named = git and any(
-            one.environment == usual.environment for one in git.scenarios_at(then) if one.file == usual.file
-        )
-        path = "" if was_named else _PLACEHOLDER if usual.names_running_environment else usual.environment
-    if not path and ((rerun.slot.place.cluster and not template) or (defined and defined.commit and not defined.environment)):
-        path = _PLACEHOLDER
-    is_in_build = (
-        not (git and git.build) or git.path_in_build(path) in git.list_files(git.build) or not git.was_ever_tracked(path)
-    )
-    return path if is_in_build and not (defined and path == defined.environment) else ""
+    place, defined, template = rerun.slot.place, rerun.slot.defined, _find_template(case, rerun)
+    path = place.path or (_reuse_environment(case, template) if template else "")
+    is_unknown = (place.cluster and not template) or (defined and defined.commit and not defined.environment)
+    return _PLACEHOLDER if is_unknown and not path else "" if defined and path == defined.environment else path
+
+
+def _reuse_environment(case: Case, template: PastScenario) -> str:
+    """Return an earlier run's ``--env``, unless its scenario file named that file anyway, or the build cannot use it."""
+    git, usual = case.sources.git, template.context.redeployed or template.context
+    if usual.names_running_environment:
+        return _PLACEHOLDER
+    if git is None or not git.build or not (path := usual.environment):
+        return usual.environment
+    if any(one.environment == path for one in git.scenarios_at(commit_hash_of(template)) if one.file == usual.file):
+        return ""
+    is_local = not is_outside(path) and (git.checkout.root / path).is_file() and not git.was_ever_tracked(path)
+    return path if is_local or git.path_in_build(path) in git.list_files(git.build) else ""
 
 
 def _with_commands(step: str, commands: Sequence[str]) -> str:
