@@ -26,5 +26,6 @@ def record(command, directory="."):
 
 
 def follow(decision):
+    """Make the suggested runs for the first scenario, and return the worst exit code."""
     assert not decision["open"]
-    return record(decision["items"][0]["commands"][0])
+    return max(record(line) for line in decision["items"][0]["commands"] if " gate override " not in line)

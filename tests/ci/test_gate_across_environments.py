@@ -75,7 +75,7 @@ def test_two_files_with_one_id_must_both_run_in_each_environment(team, gate):
 
 
 def test_a_fix_is_confirmed_in_the_failing_environment_after_a_rename(team, gate):
-    """The first advice covers both environments at once."""
+    """Eleven passes in the other environment are not enough."""
     team.add_settings("environments: [big.yaml, simulated-mesh.yaml]")
     team.edit("big.yaml", "1500ms", "5600ms")
     team.push()
@@ -84,8 +84,8 @@ def test_a_fix_is_confirmed_in_the_failing_environment_after_a_rename(team, gate
     team.git("mv", "big.yaml", "large.yaml")
     team.edit("chaos-project.yaml", "big.yaml", "large.yaml")
     team.push()
-    assert list(map(record, gate()["items"][0]["commands"])) == [0, 0]
     record(f"{MANUAL} --repeat=11")
+    record(f"{MANUAL} --env=large.yaml")
     assert (follow(gate()), gate()["open"]) == (0, True)
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 from gate_commands import BOTH, MANUAL, NIGHT, follow, record
 
@@ -95,6 +97,9 @@ def test_a_renamed_indicator_keeps_its_baseline(team, gate, names):
     team.edit("simulated-mesh.yaml", "1500ms", "4s")
     for name in names:
         team.edit("chaos-scenarios.yaml", f" {name}", f" new-{name}")
+    Path("chaos-scenarios.yaml").write_text(
+        Path("chaos-scenarios.yaml").read_text().replace("new-writes: true", "writes: true")
+    )
     team.edit("chaos-scenarios.yaml", "[one-leader", "[new-one-leader")
     team.push()
     record(f"{NIGHT} --repeat=6")

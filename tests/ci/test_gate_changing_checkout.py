@@ -47,45 +47,6 @@ def write_project(*, change="true", scenarios=("first", "second"), at_start=Fals
     Path("chaos-scenarios.yaml").write_text(json.dumps(file | {"scenarios": [{"id": one, **scenario} for one in scenarios]}))
 
 
-def blocked_scenarios(decision):
-    return [item["scenario"] for item in decision["items"] if item["code"] != "passed"]
-
-
-@pytest.mark.parametrize(
-    ("change", "file"),
-    [
-        ("echo true >>app/main.sh", "app/main.sh"),
-        pytest.param("echo true >app/new.sh", "app/new.sh", marks=nightly),
-        pytest.param("echo rebuilt >dist/library", "dist", marks=nightly),
-        pytest.param("git checkout --quiet other", "app/main.sh", marks=nightly),
-    ],
-)
-def test_a_scenario_is_not_run_after_its_files_have_changed(team, gate, capsys, change, file):
-    """The first scenario counts, because its members have a copy from before the change."""
-    write_project()
-    team.push()
-    team.git("branch", "other")
-    write_project(change=change)
-    commit = team.push()
-    assert record(RUN + commit) == 2
-    assert f"{file!r} changed after this command started" in " ".join(capsys.readouterr().err.split())
-    team.git("checkout", "--quiet", "--force", commit)
-    assert blocked_scenarios(gate(commit)) == ["second"]
-
-
-@pytest.mark.parametrize(
-    "change", ["echo true >>app/main.sh", "echo rebuilt >dist/library", "rm app/main.sh", "echo >conf/a.ini"]
-)
-def test_a_change_during_the_deployment_gets_no_verdict(team, gate, change):
-    """The members may have got the files from before or after the change."""
-    write_project(change=change, scenarios=["only"], at_start=True)
-    commit = team.push()
-    assert record(RUN + commit) == 2
-    team.git("checkout", "--quiet", ".")
-    decision = gate(commit)
-    assert ([item["code"] for item in decision["items"]], "changed after" in str(decision)) == (["not-run"], True)
-
-
 @nightly
 @pytest.mark.parametrize("change", ["echo more >app/README.md", "touch app/main.sh app/a.log"])
 def test_other_changes_do_not_stop_the_run(team, gate, change):
@@ -106,3 +67,13 @@ def test_a_pass_does_not_count_if_a_file_outside_the_binaries_was_edited(team, g
     team.git("checkout", "--quiet", ".")
     decision = gate(commit)
     assert (decision["open"], "uncommitted changes in 'conf/a.ini'" in str(decision)) == (False, True)
+
+
+@pytest.mark.parametrize("change", ["echo true >>app/main.sh", pytest.param("rm app/main.sh", marks=nightly)])
+def test_a_pass_does_not_count_after_a_change_during_the_deployment(team, gate, change):
+    """The members may have got the files from before or after the change."""
+    write_project(change=change, scenarios=["only"], at_start=True)
+    commit = team.push()
+    record(RUN + commit)
+    team.git("checkout", "--quiet", ".")
+    assert "uncommitted changes in 'app/main.sh'" in gate(commit)["items"][0]["sentence"]

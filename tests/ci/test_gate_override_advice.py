@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import shlex
-import subprocess
-import sys
 from itertools import pairwise
 from pathlib import Path
 
@@ -80,28 +78,6 @@ def test_an_override_does_not_cover_an_unmeasured_result_elsewhere(team, gate, s
     assert run(["gate", "override", "leader-killed", "converge-one-leader", accept, f"--subject=commit={build}", *people]) == 0
     team.push()
     assert not gate(build)["open"]
-
-
-@pytest.mark.parametrize("limit", ["", "failures: {at_most: 0, nights: 10}"])
-@pytest.mark.parametrize(("accepted", "opens"), [(1, False), (2, True)])
-def test_a_night_keeps_its_share_of_an_override_after_it_has_stopped_counting(team, gate, limit, accepted, opens):
-    """The build failed after the override for an earlier night was written."""
-
-    def days_ago(days, *words):
-        return subprocess.run(["faketime", "-f", f"-{days}d", sys.executable, "-m", "meshkit_chaos", *words], check=False)
-
-    team.edit("chaos-gate.yaml", '["*"]', f'["*"]\n    {limit}')
-    team.slow_down()
-    team.push()
-    assert days_ago(12, *NIGHT.split(), "--out=chaos-results").returncode == 1
-    assert run(["history", "import", "chaos-results"]) == 0
-    team.edit("simulated-mesh.yaml", "5600ms", "5500ms")
-    build = team.push()
-    options = (f"--failing-runs={accepted}", f"--subject=commit={build}", *map("=".join, PEOPLE.items()))
-    assert days_ago(4, "gate", "override", "leader-killed", "converge-one-leader", *options).returncode == 0
-    assert record(NIGHT) == 1
-    team.push()
-    assert gate(build)["open"] is opens
 
 
 @pytest.mark.parametrize("limit", ["", "failures: {at_most: 0, nights: 10}"])

@@ -19,6 +19,7 @@ import tempfile
 import time
 from collections import Counter
 from dataclasses import dataclass, field, replace
+from itertools import count
 from pathlib import Path
 from random import Random
 
@@ -100,6 +101,7 @@ class Repository:
         self.rng = Random(f"life/{seed}")
         self.life, self.branch = Life(listed=self.rng.random() < 0.5), "main"
         self.lineages: dict[str, int] = {}
+        self.numbers = count()
         self.git("init", "-q", "-b", "main")
         Path(".gitignore").write_text("chaos-results/\n")
         self.save(self.first_commit())
@@ -226,11 +228,11 @@ class Repository:
 
     def record(self, commit: str, scenarios: tuple[Scenario, ...], words: list[str], *, took: int, edited: bool) -> None:
         """Run and import an invocation, and tell the oracle what really happened."""
-        out, seed = f"chaos-results/{len(self.life.results)}", f"--seed={1000 * len(self.life.results)}"
+        out, seed = f"chaos-results/{(number := next(self.numbers))}", f"--seed={1000 * number}"
         _, text = self.tool(*words, "--out", out, seed, "--format=json")
         self.tool("history", "import", out)
         cluster = re.search(r"cluster=(\w+)", " ".join(words))[1]
-        for found in json.loads(text)["scenarios"]:
+        for found in json.loads(text)["scenarios"] if "--offset" not in words else ():  # such a pass never counts
             scenario = next(one for one in scenarios if one.id == found["scenario"])
             self.life.results.append(Result(commit, scenario, cluster, self.clock.now, took, len(found["runs"]), edited))
             self.log("   ", self.life.results[-1])

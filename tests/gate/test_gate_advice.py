@@ -384,8 +384,7 @@ def test_advice_opens_the_gate_after_main_shortened_the_spread(tmp_path, monkeyp
     write_scenarios("a", more="    spread: 8s\n")
     commit_and_push()
     imported_run()
-    command(*shlex.split(gate_decision()["items"][0]["commands"][0])[1:], "--out", "results/again")
-    command("history", "import", "results/again")
+    follow_advice()
     assert gate_decision()["open"]
 
 

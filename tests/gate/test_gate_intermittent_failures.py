@@ -202,3 +202,11 @@ def test_a_tolerated_failure_restarts_the_streak(day, position, opens):
 def test_a_later_builds_failure_demands_nothing():
     """The build's answer is the same before and after that failure (rule 7)."""
     assert make_decision(make_history(nightly_result("pass", 1, strikes=1, commit="c0ffee"), nightly_result("fail", 0))).open
+
+
+def test_the_suggested_series_starts_with_the_offset_that_failed() -> None:
+    """Eleven random offsets can miss a narrow defect. An offset that has passed since is not repeated."""
+    failed, own = nightly_result("fail", 1), nightly_result("pass", 0, commit="c0ffee")
+    assert "--offset 4000001us " in make_decision(make_history(failed, own)).items[0].commands[0]
+    again = make_result("pass", hours=1, runs=(make_run("pass", moment=failed.runs[-1].moment),))
+    assert "--offset" not in make_decision(make_history(failed, own, again)).items[0].remedy

@@ -73,7 +73,14 @@ def test_a_disguised_edit_does_not_count(how):
 
 @pytest.mark.parametrize(
     ("file", "stays"),
-    [("README.md", True), ("probes/lib.sh", True), ("other/main.py", True), ("src/node.py", False), ("help/used.md", False)],
+    [
+        ("README.md", True),
+        ("probes/lib.sh", True),
+        ("other/main.py", True),
+        ("src/version.py", True),
+        ("src/node.py", False),
+        ("help/used.md", False),
+    ],
 )
 def test_only_a_change_of_the_system_clears_a_failure(file, stays):
     """The next commit passes by luck."""

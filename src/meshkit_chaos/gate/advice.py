@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import shlex
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from msgspec import structs
@@ -42,7 +43,9 @@ def advise(
     """Return the next step as text, and the commands in it."""
     if outcome.remedy:
         return _with_commands(outcome.remedy, outcome.commands), outcome.commands
-    runs = tuple(dict.fromkeys(_format_rerun(case, one) for one in outcome.reruns))
+    # Random offsets can miss a narrow defect, so a series starts with the offset that failed.
+    replays = [replace(one, runs=1, offset=one.first_offset) for one in outcome.reruns if one.first_offset is not None]
+    runs = tuple(dict.fromkeys(_format_rerun(case, one) for one in (*replays, *outcome.reruns)))
     if outcome.code in ("failed", "regression") and outcome.verdict == "fail" and runs:
         return f"{_FIX}; or, to get the complete results that an override needs, {_describe_reruns(case, outcome, runs)}", runs
     overrides = tuple(_format_overrides(case, outcome, waivers, recent, file))

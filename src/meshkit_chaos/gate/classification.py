@@ -47,6 +47,10 @@ Standing = Literal["counts", "weaker", "unproven", "set-aside", "carried", "othe
 ``weaker``: its test was less strict than required. ``unproven``: it has the build's name, but may have tested something else.
 ``set-aside``: it was invalidated or pruned. ``carried``: it is a failure of the same system under another name.
 """
+_AFTER_AN_EXPERIMENT: Final = (
+    "a failure blocks the commit in its label; if the commit's own system is healthy, test and release a new commit, even an "
+    "empty one, and run experiments without `--subject commit=…`"
+)
 _HARMLESS: Final[tuple[Standing, ...]] = ("other-class", "other-build")
 
 
@@ -97,7 +101,8 @@ class Classifier:
         unconfirmed = context.unconfirmed if stored.runs and not is_identified else ""
         mismatch = describe_mismatch(context.edited_files, context.checkout, unconfirmed, outdated=context.outdated)
         if mismatch and subject.given_commit:
-            return _with(found, "unproven", f"it ran with {mismatch.cause}", mismatch.hint)
+            hint = _AFTER_AN_EXPERIMENT if result.verdict == "fail" else mismatch.hint
+            return _with(found, "unproven", f"it ran with {mismatch.cause}", hint)
         return found
 
     def carry(self, failure: PastScenario, own: Sequence[PastScenario]) -> Classified | None:

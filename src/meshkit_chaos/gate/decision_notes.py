@@ -22,8 +22,10 @@ def note_case(case: Case, outcome: Outcome) -> Iterator[str]:
             yield f"the simulated result: {about.result.verdict}, {about.result.sentence}"
         if about.standing == "weaker" and not case.sources.is_reviewed:
             yield "if the less strict version is intended, merge it first"
-        elif about.standing == "weaker" or (outcome.rule == 4 and _has_newer_test(case)):
+        elif (about.standing == "weaker" or outcome.rule == 4) and _has_newer_test(case):
             yield "if the build is too old for this scenario, release it from a release branch, which keeps its own scenarios"
+        if outcome.rule == 4 and sum(one.result.verdict == about.result.verdict for one in case.own) > 1:
+            yield "it was undecided more than once, so another run may not help; `run` prints a hint on what to change"
     if aside := [one for one in case.results if one.standing == "set-aside" and not one.is_failure]:
         reasons = "; ".join(dict.fromkeys(one.why for one in aside))
         yield f"ignored {format_count(len(aside), 'result')} of this build: {reasons}"

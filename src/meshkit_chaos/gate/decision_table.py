@@ -22,7 +22,7 @@ from meshkit_chaos.gate.classification import Classified
 from meshkit_chaos.gate.decision_data_model import ItemCode
 from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.outcome import Outcome, Rerun
-from meshkit_chaos.gate.recent_failures import RecentFailures
+from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES, RecentFailures
 from meshkit_chaos.gate.regression_check import check_regression
 from meshkit_chaos.gate.release_comparison import find_objective
 from meshkit_chaos.gate.required_limits import completed_cleanly, is_accepted
@@ -193,7 +193,7 @@ def _check_age_and_count(case: Case, slot: Slot, waivers: Waivers, needed: int, 
     newest = own[0].result
     fresh = [one.result for one in own if not may_be_stale or now - one.result.at <= limit.ns]
     if not fresh:
-        sentence = f"it passed {Duration((now - newest.at) // 10**9 * 10**9)} ago; at most {limit} is allowed"
+        sentence = f"its newest result is from {format_utc_minute(newest.at)}; at most {limit} ago is allowed"
         return Outcome(code="stale", rule=3, sentence=sentence, verdict=newest.verdict, about=own[0])
     counting = (one for one in fresh if not waivers.unaccepted(one, *_NOT_PASSED) or (waivers.accepting and is_borderline(one)))
     if (passed := sum(_is_good(run, waivers) for one in counting for run in one.runs)) >= needed:
@@ -223,8 +223,10 @@ def _join(case: Case, lacking: Sequence[Outcome], series: Sequence[Rerun]) -> Ou
     if not lacking:
         return None
     reruns = [one for outcome in lacking for one in outcome.reruns]
+    reruns = [one for one in reruns if str(one.slot) or one.offset is not None] or reruns  # a run there is a run anywhere
     apart = [one for one in reruns if one.offset is not None or not any(one.slot.place.contains(s.slot.place) for s in series)]
     more = f"; {format_count(len(lacking) - 1, 'more place')} without a pass" if len(lacking) > 1 else ""
+    more += f"; after an earlier build's failure, rule 6 also needs {REQUIRED_PASSES} passes in a row" * bool(series)
     listed = {slot.place.cluster for slot in case.slots} - {""}
     unlisted = sorted({one.place.cluster for one in case.own} - {"", *listed}) if listed else []
     more += f"; not required: {format_list(unlisted)}" if unlisted else ""

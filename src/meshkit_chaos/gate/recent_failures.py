@@ -124,26 +124,32 @@ class RecentFailures:
     @cached_property
     def _unconfirmed(self) -> tuple[Rerun, ...]:
         needed: dict[str, Rerun] = {}
-        for failure in self.failures:
-            slot, result = self._slot_of(failure), failure.result
+        for slot, result in ((slot, one.result) for one in self.failures for slot in self._slots_of(one)):
             own = slot.defined.scenario.spread.ns if slot.defined else 0  # `--spread` cannot widen it
             window = max(0, *distinct_windows([result]))
             window = min(window, own) if own else window
-            missing = REQUIRED_PASSES - self._count_passes(self._results_since(result, slot), window)
+            since = self._results_since(result, slot)
+            missing = REQUIRED_PASSES - self._count_passes(since, window)
             if missing > (needed[str(slot)].runs if str(slot) in needed else 0):
                 offset = next((run.moment for run in result.runs if run.verdict == "fail"), None)
+                is_repeated = any(run.moment == offset for _, run in _newest_runs_first(since))
+                offset = None if is_repeated or (own and (offset or 0) > own) else offset
                 needed[str(slot)] = Rerun(slot, missing, window or own or _DEFAULT_WINDOW_NS, first_offset=offset)
         return tuple(needed.values())
 
-    def _slot_of(self, failure: Classified) -> Slot:
-        """Return where a fix must be shown: in the failure's required place, or in a nightly run's environment file."""
+    def _slots_of(self, failure: Classified) -> list[Slot]:
+        """Return where a fix must be shown: in the failure's required place, or in a nightly run's environment file.
+
+        If that file is gone, any required place may have replaced it.
+        """
         slots, git, path = self._case.slots, self._sources.git, failure.place.path
         if own := next((one for one in slots if str(one.place) and one.contains(failure)), None):
-            return own
+            return [own]
         slot = next((one for one in slots if one.defined == failure.defined), slots[0])
         is_usual = failure.result.subject.get("trigger") == "nightly" or any(one.place.path == path for one in slots)
-        is_available = git is None or not git.build or path in git.list_files(git.build)
-        return Slot(Place(path=path if is_usual and is_available else ""), slot.defined, slot.is_own_file)
+        if is_usual and git and git.build and path not in git.list_files(git.build):
+            return [one for one in slots if one.defined == slot.defined]
+        return [Slot(Place(path=path if is_usual else ""), slot.defined, slot.is_own_file)]
 
     def _results_since(self, failure: PastScenario, slot: Slot) -> list[Classified]:
         """Return the results of this build, and of the builds between it and the failing one, newest first."""

@@ -96,9 +96,13 @@ class FilesOfCommit:
         return (*[name] * is_edited, *differing_paths(self.committed, files))
 
     def shorten(self, files: FileList, settings: str) -> FileList:
-        """Return the list of a system as a run stores it, with the binaries that git does not have."""
+        """Return the list of a system as a run stores it, with the binaries that git does not have.
+
+        Version stamps are left out, so that a commit which only raises the version clears no failure.
+        """
         outside = (path for path in self.declared.sources if not any(matches(file, (path,)) for file in self._tracked))
         external = {f"(binary {Path(path).name})": _read_digest(self.checkout.root / path) for path in outside}
+        files = {path: digest for path, digest in files.items() if not matches(path, self.declared.stamps)}
         inputs = {path: digest for path, digest in files.items() if matches(path, self.declared.inputs)}
         return {SETTINGS: settings, INPUTS: hash_list(inputs), **by_top_level(files), **external}
 
