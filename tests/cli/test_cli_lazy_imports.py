@@ -30,11 +30,11 @@ def test_lint_loads_nothing_that_runs_or_stores() -> None:
     assert not list_imported_modules("lint") & {*_RUN_ONLY_MODULES, "sqlalchemy", "pydantic"}
 
 
-def test_the_gate_loads_no_grammar_of_scenarios() -> None:
-    """The gate only reads a policy and verdicts, so it imports no scenario grammar, evaluator or migration code."""
+def test_the_gate_loads_no_evaluator() -> None:
+    """The gate reads stored verdicts, so it imports no evaluator or migration code."""
     policy = "version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ['*']}]\n"
     Path("chaos-gate.yaml").write_text(policy, encoding="utf-8")
     assert command("run", "--subject=commit=9fceb02d", "--out", "night").code == 0
     assert command("history", "import", "night").code == 0
     loaded = list_imported_modules("gate", "check", "--subject=commit=9fceb02d")
-    assert not loaded & {*_RUN_ONLY_MODULES, "sqlalchemy", "pydantic", "meshkit_chaos.scenario.yaml_schema.scenarios"}
+    assert not loaded & {*_RUN_ONLY_MODULES, "sqlalchemy", "pydantic"}

@@ -53,7 +53,7 @@ def test_plan_lists_the_system_the_test_and_their_uncommitted_changes(capsys: py
         Path(name).write_text("2")
     assert run(["plan", "--format=json"]) == 0
     shown = json.loads(capsys.readouterr().out)
-    assert set(shown["system"]) == {"(settings)", "(inputs)", "VERSION", "app/"}
+    assert set(shown["system"]) == {"(settings)", "(inputs)", "app/"}
     assert set(shown["test"]) == {"chaos-scenarios.yaml", "mesh.yaml", "checks/read.sh"}
     assert (shown["edited"], shown["edited_tests"]) == (["app/new.sh", "app/start.sh"], ["checks/read.sh"])
     assert run(["plan"]) == 0

@@ -150,7 +150,7 @@ class Repository:
     def new_scenario(self) -> Scenario:
         name = f"s{len(self.lineages)}"
         self.lineages[name] = len(self.lineages)
-        return Scenario(self.lineages[name], name, STRICT)
+        return Scenario(self.lineages[name], name, STRICT, hold=5 + 5 * self.lineages[name])
 
     def save(self, commit: Commit) -> None:
         """Commit to the current branch, and push."""
@@ -214,14 +214,14 @@ class Repository:
     def override(self) -> None:
         """Merge an override for the last slow result. It may accept too little."""
         if slow := [one for one in self.life.results if one.took == SLOW]:
-            accept = f"--within {self.rng.choice([2.5, 4, 4])}s --subject commit={slow[-1].commit}"
+            accept = f"--within {self.rng.choice([2.5, 4, 4])}s --subject commit={slow[-1].commit} --id o{next(self.numbers)}"
             people = " ".join(f"{option} …" for option in PEOPLE)
             self.merge_override(f"meshkit-chaos gate override {slow[-1].scenario.id} converge-one-leader {accept} {people}")
 
     def release(self) -> None:
         tested = [one.commit for one in self.life.results[-6:]]
         build = self.rng.choice([self.tip, *tested, *tested[-1:] * 4])
-        if not (decision := self.ask(build))["open"] and self.rng.random() < 0.4:
+        if self.life.results and not (decision := self.ask(build))["open"] and self.rng.random() < 0.4:
             self.follow(build, decision)
 
     # Checks
@@ -252,6 +252,8 @@ class Repository:
         self.findings.counts["followed"] += 1
         for _ in range(self.advice_steps):
             item = next(one for one in decision["items"] if one["code"] not in {"passed", "waived"})
+            if item["remedy"].startswith("release commit "):
+                build = item["remedy"].split()[2]
             for line in self.choose_commands(item["commands"]):
                 self.carry_out(build, line)
             if (decision := self.ask(build))["open"]:
@@ -284,6 +286,9 @@ class Repository:
             for event in self.rng.choices(changes, k=self.rng.randint(0, 2)):
                 event()
             self.test()
+            if self.life.results and self.life.results[-1].took == SLOW and self.rng.random() < 0.6:
+                self.change_code()
+                self.test()
             for event in self.rng.choices([*changes, self.override, self.override], k=self.rng.randint(0, 2)):
                 event()
             self.clock.offset += self.rng.choice([0, 0, 0, 1, 2, 8]) * DAY + 600

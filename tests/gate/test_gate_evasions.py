@@ -270,7 +270,7 @@ def test_renaming_a_scenario_does_not_reset_its_failed_nights() -> None:
     rules = make_policy(RENAMED_POLICY.replace(b"lost]}", b"lost], failures: {at_most: 1, nights: 10}}"))
     nights = [make_result("fail", hours=24 * day, commit=f"build{day}") for day in (2, 3)]
     decision = make_decision(make_history(make_result("pass", scenario="leader-lost", was="leader-killed"), *nights), rules)
-    assert (decision.exit_code, "failed on 2 nights" in decision.items[0].sentence) == (1, True)
+    assert (decision.exit_code, "failed on 2 of the last 10 nights" in decision.items[0].sentence) == (1, True)
 
 
 def test_lucky_pass_does_not_meet_the_failure_rate_limit() -> None:
@@ -279,7 +279,7 @@ def test_lucky_pass_does_not_meet_the_failure_rate_limit() -> None:
     others = [make_result("fail" if day % 4 == 1 else "pass", hours=24 * day, commit=f"build{day}") for day in range(1, 20)]
     decision = make_decision(make_history(make_result("pass"), *others), rules)
     assert (decision.exit_code, decision.items[0].code) == (1, "failed")
-    assert "failed on 3 nights" in decision.items[0].sentence
+    assert "failed on 3 of the last 10 nights" in decision.items[0].sentence
     accepted = override_entry().replace("within: 9s", "failing_runs: 3")
     assert make_decision(make_history(make_result("pass"), *others), rules, file=make_overrides(overrides_yaml(accepted))).open
     assert not make_decision(

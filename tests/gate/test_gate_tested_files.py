@@ -154,3 +154,27 @@ def test_plan_shows_both_lists():
 def test_lists_are_the_same_only_if_every_hash_is_known(other, answer):
     """One known difference is enough to tell them apart."""
     assert compare_lists({"a": "1", "b": "2"}, other) == compare_lists(other, {"a": "1", "b": "2"}) == answer
+
+
+@pytest.mark.parametrize("is_tested", [False, True])
+@pytest.mark.parametrize(
+    ("edits", "blocked"),
+    [
+        ({}, "a"),
+        ({"id: a": "id: b"}, "b"),
+        ({"id: a": "id: b", "within: 2s": "within: 2500ms"}, "b"),
+        ({"id: a": "id: b", "role: leader": "count: 1"}, ""),
+    ],
+)
+def test_a_new_version_or_id_does_not_clear_a_failure(edits, blocked, is_tested):
+    """The rename has no `was`. Only other steps make another scenario."""
+    write("mesh.yaml", MESH % SLOW)
+    imported_ci_run()
+    write("mesh.yaml", MESH % FAST)
+    write("src/version.py")
+    for old, new in edits.items():
+        write("chaos-scenarios.yaml", Path("chaos-scenarios.yaml").read_text().replace(old, new))
+    commit_and_push()
+    if is_tested:
+        imported_run()
+    assert [name for name, code in blocking_codes().items() if code == "failed"] == list(blocked)

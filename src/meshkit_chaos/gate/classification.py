@@ -30,14 +30,12 @@ from meshkit_chaos.gate.weaker_run_reevaluation import with_missed_objectives
 from meshkit_chaos.git import git_output
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
 from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET, distinct_windows
-from meshkit_chaos.history.timeline import compare_builds
-from meshkit_chaos.input_files import OVERRIDES, POLICY
+from meshkit_chaos.history.timeline import commit_hash_of, compare_builds
 from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.project.release_tags import read_trees, releases_in_history
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.tested_files.declarations import DOCUMENTATION
 from meshkit_chaos.tested_files.mismatch import describe_mismatch
 from meshkit_chaos.text_formatting import format_duration, format_list
 
@@ -115,7 +113,7 @@ class Classifier:
         found = self.hold_to_requirement(failure)
         if not found.is_failure or self.is_no_longer_required(found):
             return None
-        name = failure.subject.get("commit") or "an unnamed build"
+        name = commit_hash_of(failure)[:12] or failure.subject.get("commit") or "an unnamed build"
         hint = "if a fix lies outside the environment's `binaries`, list its files under `inputs` in the project file"
         has_binaries = any(run.executables for run in failure.runs)
         return _with(
@@ -193,7 +191,7 @@ class Classifier:
 
     def _explain_other_class(self, result: PastScenario, defined: DefinedScenario | None, place: Place) -> str:
         git, requirement = self.sources.git, self.requirement
-        beside = (one for one in self.sources.candidates if one.invocation == result.invocation and not result.runs)
+        beside = () if result.runs else (one for one in self.sources.candidates if one.invocation == result.invocation)
         if any(map(is_simulated_result, (result, *beside))):
             named = git and defined and git.load_environment(defined.commit, defined.environment)
             is_listed = any(one.path == place.path for one in self.sources.required.places)
@@ -216,14 +214,14 @@ class Classifier:
         return f"it deployed other binaries as {format_list(others)}" if others else "it recorded no binaries", hint
 
     def _has_same_content(self, failure: PastScenario) -> bool:
-        """Compare without lists: by digests or else in git, where only documentation, policy and overrides may differ."""
+        """Compare without lists: by digests, or else by the system's files in git."""
         if self.sources.subject.all_digests:
             return self.sources.subject.has_binaries_of(failure)
         checkout, build, context = self.sources.checkout, self.sources.subject.full_hash, failure.context
         if not (checkout and build and checkout.resolve(context.tree, "tree")) or context.edited_files or context.checkout:
             return False
         changed = git_output(checkout.root, "diff", "--name-only", "--no-renames", "-z", context.tree, build).split("\0")
-        return all(path.endswith((*DOCUMENTATION, POLICY, OVERRIDES)) for path in changed if path)
+        return self.sources.git is not None and not self.sources.git.select_system(filter(None, changed), failure.context.file)
 
     def _compare(self, result: PastScenario, defined: DefinedScenario | None) -> tuple[Relaxation, ...]:
         """Return the ways in which a result's test was less strict than a definition."""

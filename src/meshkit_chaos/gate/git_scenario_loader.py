@@ -27,7 +27,14 @@ from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 from meshkit_chaos.tested_files.checkout import Checkout
-from meshkit_chaos.tested_files.declarations import nearest_project, project_folders, read_declarations, read_project
+from meshkit_chaos.tested_files.declarations import (
+    is_never_system,
+    matches,
+    nearest_project,
+    project_folders,
+    read_declarations,
+    read_project,
+)
 from meshkit_chaos.tested_files.lists import FileList
 from meshkit_chaos.tested_files.recording import select_scripts
 
@@ -134,6 +141,16 @@ class GitScenarios:
             self.checkout, defined.commit, tracked, environment=environment, scenarios=[defined.scenario], folder=self.folder
         )
         return {path: tracked[path] for path in select_scripts(declared, tracked)}
+
+    def select_system(self, paths: Iterable[str], scenario_file: str) -> list[str]:
+        """Return those of some paths that identify the build's system, by its project's declarations."""
+        project = read_project(self.checkout, self.build, self._home)
+        inputs, others = (
+            [posixpath.normpath(project.folder / path) for path in declared]
+            for declared in (project.inputs, (*project.stamps, *project.test_inputs))
+        )
+        others.append(scenario_file)
+        return [one for one in paths if matches(one, inputs) or not (is_never_system(one) or matches(one, others))]
 
     def _find_places(self) -> tuple[tuple[Place, ...], tuple[Place, ...], tuple[str, ...]]:
         """Return the required places, those that are newer than the build, and the project's scenario files."""

@@ -44,7 +44,7 @@ def check_override(
     entry: Override, file: Overrides, subject: Subject, *, now: int, checked: Mapping[str, SignatureCheck]
 ) -> OverrideRejection | None:
     """Return why an override may not be used, whatever the results are, or None if it may."""
-    if entry.id in file.revoked and subject.matches_labels(entry.subject):
+    if entry.id in file.revoked:
         return OverrideRejection("revoked", f"{REVOKED_PREFIX}{file.revoked[entry.id]}")
     return (
         _check_source(entry, file, subject)

@@ -80,11 +80,11 @@ class RecentFailures:
         build = f" in commit {commit_hash_of(last)[:12]}" if commit_hash_of(last) else ""
         build += f" in {cluster}" if (cluster := self.failures[0].place.cluster) else ""
         sentence = (
-            f"it passed, but it failed on {format_count(self._nights, 'night')} since {format_utc_minute(self._since)}, most "
+            f"it passed, but it failed on {self._nights} of the last {format_count(self._limit.nights, 'night')}, most "
             f"recently at {format_utc_minute(last.at)}{build}"
         )
         if limit is not None:
-            sentence += f"; at most {limit.at_most} of {limit.nights} nights may fail"
+            sentence += f"; at most {limit.at_most} may fail"
         else:
             longest = max(self.series, key=lambda one: one.runs)
             where = f" in {longest.slot}" if len(self._case.slots) > 1 else ""

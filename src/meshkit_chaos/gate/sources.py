@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cache, cached_property
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from msgspec import structs
 
@@ -20,7 +20,6 @@ from meshkit_chaos.gate.stored_records import RecordedBranch, Records, open_reco
 from meshkit_chaos.git import directory_in_repository
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
-from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.scenario_renames import related_ids
 from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 from meshkit_chaos.history.timeline import commit_hash_of, short_branch
@@ -28,12 +27,16 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.tested_files.checkout import Checkout
 
+if TYPE_CHECKING:
+    from meshkit_chaos.history.result_import_and_storage import History
+
 LOOKBACK: Final = Duration.parse("14d")
 """How far back results are searched for digests, and failures for the same files, unless a ``fresh`` setting is longer."""
 MAX_DIGEST_RESULTS: Final = 30
 """The number of newest results, per scenario and cluster, that are searched for digests."""
 MAX_OLD_FAILURES: Final = 10
 """The number of failures before ``LOOKBACK``, per scenario and cluster, that are searched too."""
+_FULL_HASH_LENGTH: Final = 40
 _RECENT_COMMITS: Final = 30
 """How many of the newest tested commits show whether builds come from this repository."""
 
@@ -95,7 +98,8 @@ class Sources:
     def other_ids(self) -> dict[str, tuple[str, ...]]:
         """The earlier and later ids of each renamed scenario."""
         defined = (one.labels for one in self.required.defined)
-        return related_ids((*self.known, *self.candidates, *self._pruned, *defined, *self.required.renamed))
+        labels = (*self.known, *self.candidates, *self._pruned, *defined, *self.required.renamed)
+        return related_ids((*labels, *self._find_undeclared_renames(related_ids(labels))))
 
     @property
     def is_reviewed(self) -> bool:
@@ -167,6 +171,22 @@ class Sources:
         path = context.environment or result.context.default_environment or (defined.environment if defined else "")
         return Place(cluster=cluster_of(result), path=path and posixpath.normpath(path))
 
+    def _find_undeclared_renames(self, linked: dict[str, tuple[str, ...]]) -> Iterator[PastScenario]:
+        """A new scenario with the steps of one that failed and is gone is that scenario, even without ``was`` (rule 5)."""
+        if (git := self.git) is None:
+            return
+        ids = (one.scenario for one in self.known)
+        gone = [name for name in ids if not any(map(self.required.variants, (name, *linked.get(name, ()))))]
+        for name, failure in {one.scenario: one for one in reversed(self.load_failures(gone))}.items():
+            if (record := self.records.recorded(failure.invocation)) and (ran := record.scenarios.get(name)):
+                beside = {*record.scenarios, *(one.scenario.id for one in git.scenarios_at(commit_hash_of(failure)))}
+                new = (
+                    one
+                    for one in self.required.defined
+                    if beside.isdisjoint((one.scenario.id, *linked.get(one.scenario.id, ())))
+                )
+                yield from (structs.replace(one.labels, was=name) for one in new if one.scenario.steps == ran.steps)
+
     def _from_root(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
         """Rebase the paths of results. One that does not record its directory is taken to have run in this one."""
         if not self.directory:
@@ -178,7 +198,7 @@ class Sources:
         return tuple(one for one in results if not (self.git and self.git.is_foreign(one)))
 
     def _load_named_results(self, subject: Subject) -> tuple[PastScenario, ...]:
-        is_short = subject.commit and not subject.full_hash
+        is_short = subject.commit and not subject.full_hash and len(subject.commit) < _FULL_HASH_LENGTH
         stored = {one.subject.get("commit", "") for one in self.reader.invocations()} if is_short else set[str]()
         queries = [ResultQuery(subject={"commit": name}, invalidated=True) for name in subject.commit_spellings(stored)]
         if subject.all_digests:

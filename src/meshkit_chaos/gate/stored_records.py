@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
 
-from meshkit_chaos.campaign.result_loader import Results, read_results
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
@@ -18,9 +18,11 @@ from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidenc
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader
 from meshkit_chaos.history.recorded_scenarios import load_recorded_scenarios
-from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.scenario.model import Scenario
+
+if TYPE_CHECKING:
+    from meshkit_chaos.campaign.result_loader import Results
 
 _MAX_SEARCHED = 30
 """The number of a branch's newest invocations that are searched for one that ran a whole scenario file."""
@@ -41,6 +43,8 @@ def open_records(index: IndexReader, store: Store) -> Records:
 
 
 def _evaluate_records(index: IndexReader, store: Store, invocation: str, scenario: Scenario | None) -> Mapping[str, Verdict]:
+    from meshkit_chaos.judge.run_evaluation import judge  # noqa: PLC0415  # slow to import, and rarely needed
+
     with _stored_results(index, store, invocation) as results:
         runs = zip(results.verdict.runs, results.records, strict=True) if results else ()
         if scenario is None:
@@ -50,6 +54,8 @@ def _evaluate_records(index: IndexReader, store: Store, invocation: str, scenari
 
 @contextmanager
 def _stored_results(index: IndexReader, store: Store, invocation: str) -> Iterator[Results | None]:
+    from meshkit_chaos.campaign.result_loader import read_results  # noqa: PLC0415  # slow to import, and rarely needed
+
     name, results = index.bundle_of(invocation), None
     with ExitStack() as stack:
         with suppress(ChaosError, OSError):

@@ -13,7 +13,6 @@ from msgspec import structs
 from meshkit_chaos.gate.scenario_strictness import fault_steps, has_gentler_steps
 from meshkit_chaos.gate.stored_records import Records
 from meshkit_chaos.history.data_model import PastRun, PastScenario
-from meshkit_chaos.history.result_to_stored_values import past_objectives
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
@@ -74,6 +73,8 @@ def _find_unenforced_objectives(required: Scenario, actual: Scenario, measured: 
 
 def _add_failures(run: PastRun, verdict: Verdict | None) -> PastRun:
     """Add the objectives that failed in the new evaluation, unless the run already failed on the same indicator."""
+    from meshkit_chaos.history.result_to_stored_values import past_objectives  # noqa: PLC0415  # slow to import
+
     if verdict is None or verdict.verdict != "fail":
         return run
 
