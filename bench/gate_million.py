@@ -40,11 +40,11 @@ def main(results: int, folder: Path) -> None:
         fill(path, results)
     last = results // len(SCENARIOS) - 1
     now = START + last * 600 * 10**9 + 3600 * 10**9
-    subject = Subject(pairs={"commit": f"{last:040x}"}, digests=("b" * 64,))
     reader = IndexReader(open_sqlite(path))
     for name, text in POLICIES.items():
         policy = load_policy(f"version: 1\n{text}".encode(), path="chaos-gate.yaml").value
         assert policy is not None
+        subject = Subject(pairs={"commit": f"{last:040x}"}, digests=("b" * 64,) * (policy.match == "digest"))
         took: list[float] = []
         used: list[float] = []
         for _ in range(5):

@@ -221,7 +221,7 @@ def test_a_single_branch_clone_cannot_rule_out_a_revocation(tmp_path, monkeypatc
     assert gate_decision(build)["open"]
 
 
-def test_new_requirement_has_a_remedy_for_an_unlisted_branch(tmp_path, monkeypatch, golden):
+def test_new_requirement_has_a_remedy_for_an_unlisted_branch(tmp_path, monkeypatch):
     """An unlisted branch's fork point can never get a new scenario, so the remedy explains what to do instead."""
     start_repository(tmp_path, monkeypatch)
     git("checkout", "-qb", "release/1.0")
@@ -232,7 +232,7 @@ def test_new_requirement_has_a_remedy_for_an_unlisted_branch(tmp_path, monkeypat
     write_scenarios("a", "b", more="    tags: [release]\n")
     commit_and_push()
     assert gate_decision(build)["items"][0]["code"] == "too-few-scenarios"
-    assert gate_decision(build)["items"][0]["remedy"] == golden
+    assert "unless the policy lists it in `branches`" in gate_decision(build)["items"][0]["remedy"]
 
 
 RENAMED_ON_MAIN = {

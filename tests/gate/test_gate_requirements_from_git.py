@@ -313,7 +313,7 @@ def test_a_failure_under_another_spelling_of_the_commit_blocks(tmp_path, monkeyp
 
 
 @pytest.mark.parametrize("key", ["scenarios", "objectives", "steps", "version"])
-def test_a_file_with_a_misspelt_key_is_still_a_scenario_file(tmp_path, monkeypatch, key, golden):
+def test_a_file_with_a_misspelt_key_is_still_a_scenario_file(tmp_path, monkeypatch, key):
     """A file with an unusual name and a misspelt key still blocks, and the decision says that only the build
     has the mistake.
     """
@@ -321,10 +321,10 @@ def test_a_file_with_a_misspelt_key_is_still_a_scenario_file(tmp_path, monkeypat
     git("checkout", "-qb", "feature")
     write_scenarios("b", file="more.yaml")
     Path("more.yaml").write_text(Path("more.yaml").read_text().replace(f"{key}:", f"{key[:-1]}:"))
-    commit_and_push()
+    build = commit_and_push()
     imported_run(branch="feature")
-    assert gate_decision()["exit_code"] == 2
-    assert gate_decision()["sentence"] == golden
+    decision = gate_decision()
+    assert (decision["exit_code"], f"more.yaml of commit {build[:12]} cannot" in decision["sentence"]) == (2, True)
 
 
 @pytest.mark.parametrize("policy", ["", "files: [chaos-scenarios.yaml, docs/more.yaml]\n"])

@@ -68,7 +68,7 @@ def _describe_reruns(case: Case, outcome: Outcome, commands: Sequence[str]) -> s
     sources, about = case.sources, outcome.about
     if about and about.standing == "other-class" and not _has_accepted_environment(case, outcome.reruns[0]):
         wanted = case.requirement.environment_class
-        if about.result.simulated:
+        if about.result.simulated and not (case.requirement.simulated and wanted):
             return "run it in a real environment; or, to try the gate out, set `simulated: accepted` in the policy"
         if about.result.environment_class.startswith(f"{wanted}-"):
             return f"write `environment_class: {wanted}-*` in the policy, because every class ends in a hash"

@@ -38,7 +38,8 @@ def check_selection(requirement: Requirement, cases: Sequence[Case], sources: So
     if (found := sum(bool(case.slots) for case in cases)) < requirement.at_least:
         sentence = f"{format_count(found, 'scenario')} found; at least {requirement.at_least} required"
         step = f"add the scenarios to {sources.limits}" if sources.required.defined else "import the missing results"
-        item = policy_item("too-few-scenarios", 2, sentence, f"{step}, or correct the policy")
+        why = sources.limits.why
+        item = policy_item("too-few-scenarios", 2, sentence, f"{step}, or correct the policy{f'; {why}' * bool(why)}")
         yield structs.replace(item, requirement=requirement.id, mode=requirement.mode)
 
 

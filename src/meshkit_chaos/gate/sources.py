@@ -157,13 +157,17 @@ class Sources:
         commit = commit_hash_of(result)
         if self.checkout and self.subject.full_hash and commit and self.checkout.resolve(commit):
             return self.is_ancestor(commit, self.subject.full_hash)
-        if result.at >= min((one.at for one in self.candidates if self.subject.tested_by(one)), default=self.now):
+        if result.at >= self._first_tested:
             return False
         own, branch = self.limits.branch, short_branch(result.subject.get("branch", ""))
         if self.subject.full_hash and commit and not self.policy.protects(branch):
             return True  # a deleted branch may have been merged
         is_release = self.policy.protects(own) and own not in self.policy.default_branches
         return branch == own or (not is_release and (branch in ("", *self.policy.default_branches)))
+
+    @cached_property
+    def _first_tested(self) -> int:
+        return min((one.at for one in self.candidates if self.subject.tested_by(one)), default=self.now)
 
     def place_of(self, result: PastScenario, defined: DefinedScenario | None = None) -> Place:
         """Return a result's cluster and environment file."""
