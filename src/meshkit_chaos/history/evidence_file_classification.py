@@ -48,3 +48,9 @@ def _is_file_continuation(name: str, earlier: bytes, later: bytes) -> bool:
 def digest(data: bytes) -> str:
     """Return the SHA-256 of the data, in hex."""
     return hashlib.sha256(data).hexdigest()
+
+
+def commit_key(commit: str) -> str:
+    """Return a short digest of a ``commit`` label. A hash and its abbreviations of at least 7 digits have the same key."""
+    label = commit.strip().lower()
+    return digest((label[:7] if re.fullmatch("[0-9a-f]+", label) else label).encode(errors="replace"))[:8]

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from meshkit_chaos.errors import ChaosError
+from meshkit_chaos.history.announcement_files import announced_commit_key
 from meshkit_chaos.history.evidence_archives import parse_bundle_name
 from meshkit_chaos.history.file_store import BATCH_BYTES, FileStore, read_files, require_content
 from meshkit_chaos.history.gate_decision_file_names import decided_at, verify_decision_file
@@ -78,7 +79,12 @@ def _companion_files(store: FileStore, bundles: frozenset[str]) -> Iterable[str]
     """
     for name in store.names():
         bundle = bundle_of_logs(name)
-        if is_mark(name) or decided_at(name) is not None or (bundle is not None and bundle.name in bundles):
+        if (
+            announced_commit_key(name)
+            or is_mark(name)
+            or decided_at(name) is not None
+            or (bundle is not None and bundle.name in bundles)
+        ):
             yield name
 
 
@@ -121,7 +127,9 @@ def pull(
         for bundle in map(parse_bundle_name, new)
         if bundle and bundle.invocation not in pruned and bundle.started_ms >= since // 10**6
     }
-    records = {name for name in new if is_mark(name) or is_delivery(name) or decided_at(name) is not None}
+    records = {
+        name for name in new if announced_commit_key(name) or is_mark(name) or is_delivery(name) or decided_at(name) is not None
+    }
     old = OldPasses(remote, remote_names, passes) if passes else None
     skipped = bundles & old.bundles if old else set()
     importer = _Importer(history, remote, documents)
@@ -163,6 +171,8 @@ class _Importer:
         """Import a mark, a decision, a log archive or a bundle, and return whether it is new."""
         if is_mark(name):
             return self._history.add_mark(name, data)
+        if announced_commit_key(name):
+            return bool(self._history.store.add({name: data}))
         if decided_at(name) is not None:
             return bool(self._history.store.add({name: verify_decision_file(name, data)}))
         if bundle_of_logs(name) is not None:
