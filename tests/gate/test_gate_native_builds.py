@@ -1,13 +1,12 @@
 """Tests of the gate with runs that deployed a native build (``--built``), on real Redis."""
 
-import shlex
 import shutil
 from pathlib import Path
 
 import pytest
 from gate_repository import git
 from in_process_cli import command
-from real_repository import commit_and_push, gate_decision, imported_run, start_repository
+from real_repository import commit_and_push, follow_advice, gate_decision, imported_run, start_repository
 
 REDIS = shutil.which("redis-server")
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.skipif(REDIS is None, reason="apt-get install redis-server")]
@@ -33,8 +32,8 @@ scenarios:
 """
 
 
-def test_a_native_build_changes_neither_the_settings_check_nor_the_advised_file(tmp_path, monkeypatch):
-    """The digest that ``--built`` records is no setting, and the advice builds from the file that the run will use."""
+def test_a_native_build_counts_only_for_its_commit(tmp_path, monkeypatch):
+    """A build with another commit's settings does not count, and the advice works after the environment file has moved."""
     start_repository(tmp_path, monkeypatch)
     Path("chaos-scenarios.yaml").write_text(SCENARIOS % "mesh.yaml")
     Path("mesh.yaml").write_text(ENVIRONMENT % 10)
@@ -44,29 +43,20 @@ def test_a_native_build_changes_neither_the_settings_check_nor_the_advised_file(
     built = command("native", "build", "--env", "mesh.yaml", "--out", "results/native", "--allow-commands")
     assert built.code == 0, built
     imported_run("--built", "results/native", commit=build)
-    assert "does not count" in gate_decision(build)["items"][0]["sentence"]
+    assert gate_decision(build)["items"][0]["code"] == "other-subject"
     git("mv", "mesh.yaml", "lab.yaml")
     Path("chaos-scenarios.yaml").write_text(SCENARIOS % "lab.yaml")
-    (line,) = gate_decision(commit_and_push())["items"][0]["commands"]
-    assert ("native build --env lab.yaml" in line, "mesh.yaml" in line) == (True, False)
+    assert follow_advice(commit_and_push())["open"]
 
 
-@pytest.mark.parametrize(
-    ("earlier", "policy"),
-    [((), "exercised_within: {cache: 9d}\n"), (("--env", "mesh.yaml"), 'nightly: {cron: "0 2 * * *"}\n')],
-)
-def test_the_advice_builds_even_if_no_earlier_run_did(tmp_path, monkeypatch, earlier, policy):
+def test_the_advice_builds_even_if_no_earlier_run_did(tmp_path, monkeypatch):
     """Otherwise it tests the binary that happens to be in the checkout, or finds none."""
-    start_repository(tmp_path, monkeypatch, policy)
+    start_repository(tmp_path, monkeypatch)
     Path("chaos-scenarios.yaml").write_text(SCENARIOS % "mesh.yaml")
     Path("mesh.yaml").write_text(ENVIRONMENT % 10)
     commit_and_push()
     shutil.copy(REDIS, "redis-server")
-    imported_run(*earlier, branch="other")
+    imported_run(branch="other")
     Path("redis-server").unlink()
-    Path("chaos-scenarios.yaml").write_text((SCENARIOS % "mesh.yaml").replace("id: a", "id: b") + "    modules: [cache]\n")
-    remedies = [item["remedy"] for item in gate_decision(commit_and_push())["items"]]
-    assert len(remedies) == 2
-    for remedy in remedies:
-        assert shlex.join(["native", "build", "--env", "mesh.yaml"]) in remedy
-        assert "--built" in remedy
+    Path("chaos-scenarios.yaml").write_text((SCENARIOS % "mesh.yaml").replace("id: a", "id: b"))
+    assert follow_advice(commit_and_push())["open"]

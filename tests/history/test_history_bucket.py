@@ -20,11 +20,12 @@ from history_builder import (
     simulate_crash,
     write_results_dir,
 )
+from meshkit_chaos.history.old_passes import NEWEST_ON_BRANCH, PassWindow
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.old_passes import NEWEST_ON_BRANCH, PassWindow
-from meshkit_chaos.history.remote_sync import TransferReport, pull, push
+from meshkit_chaos.history.remote_pull import pull
+from meshkit_chaos.history.remote_push import TransferReport, push
 from meshkit_chaos.history.s3_store import BucketStore
 from meshkit_chaos.history.storage_url_opener import open_history_at, open_remote_store
 from meshkit_chaos.history.verification_and_index_rebuild import verify_history

@@ -14,6 +14,7 @@ from alembic.config import Config
 from alembic.migration import MigrationContext
 from alembic.script import ScriptDirectory
 from history_builder import RENAMED, START, all_results, evidence_of, make_variant, open_test_history, write_results_dir
+from meshkit_chaos.history.retention_rules import RetentionRules, decide_retention
 from msgspec import structs
 from sqlalchemy import select
 
@@ -27,7 +28,6 @@ from meshkit_chaos.history.index_tables import metadata, rates
 from meshkit_chaos.history.optional_table_creation import OPTIONAL_TABLES, UNRELEASED_SCHEMAS
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import prune_invocations
-from meshkit_chaos.history.retention_rules import RetentionRules, decide_retention
 from meshkit_chaos.history.schema_compatibility_checks import SCHEMA_VERSION
 from meshkit_chaos.history.storage_url_opener import open_history_at
 from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history

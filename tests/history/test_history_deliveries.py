@@ -9,6 +9,7 @@ import pytest
 from history_builder import START, evidence_of, open_test_history, write_results_dir
 from hypothesis import given
 from hypothesis import strategies as st
+from meshkit_chaos.history.retention_rules import RetentionRules
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
@@ -21,10 +22,10 @@ from meshkit_chaos.history.notification_delivery_files import (
     latest_by_key,
     read_delivery,
 )
-from meshkit_chaos.history.remote_sync import pull, push
+from meshkit_chaos.history.remote_pull import pull
+from meshkit_chaos.history.remote_push import push
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import find_expired_deliveries, remove_deliveries
-from meshkit_chaos.history.retention_rules import RetentionRules
 from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.slo import Duration

@@ -12,6 +12,7 @@ from history_builder import JOURNAL, SECOND, START, evidence_of, make_variant, o
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from log_builder import RUN_DIR, with_logs, write_results_with_logs
+from meshkit_chaos.history.retention_rules import RetentionRules
 from test_history_bundles import HOSTILE_TARS, tar_of
 
 from meshkit_chaos.cli.history_transfer import export_command
@@ -30,10 +31,10 @@ from meshkit_chaos.history.member_log_archives import (
     pack_logs,
     unpack_logs,
 )
-from meshkit_chaos.history.remote_sync import pull, push
+from meshkit_chaos.history.remote_pull import pull
+from meshkit_chaos.history.remote_push import push
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import find_expired_logs, plan_prune, prune_invocations, remove_files
-from meshkit_chaos.history.retention_rules import RetentionRules
 from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.slo import Duration
 from thoroughness import examples

@@ -32,7 +32,7 @@ from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.evidence_archives import collect_evidence
 from meshkit_chaos.history.file_store import FolderStore
 from meshkit_chaos.history.member_log_archives import log_archive_name
-from meshkit_chaos.history.remote_sync import push
+from meshkit_chaos.history.remote_push import push
 from meshkit_chaos.notify.recurring_failure_history import BRANCH_RESULT_LIMIT, TOTAL_RESULT_LIMIT
 from meshkit_chaos.slo import Duration
 

@@ -20,6 +20,7 @@ from history_builder import (
     simulate_crash,
     write_results_dir,
 )
+from meshkit_chaos.history.retention_rules import RetentionDecision
 from msgspec import structs
 from postgres_server import run_postgres
 from test_history_database import schema_differences
@@ -35,7 +36,6 @@ from meshkit_chaos.history.index_reader import load_invocation
 from meshkit_chaos.history.optional_table_creation import OPTIONAL_TABLES
 from meshkit_chaos.history.result_import_and_storage import evaluate_evidence
 from meshkit_chaos.history.retention_cleanup import prune_invocations
-from meshkit_chaos.history.retention_rules import RetentionDecision
 from meshkit_chaos.history.run_invalidations import Mark
 from meshkit_chaos.history.storage_url_opener import open_history_at
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from hypothesis import given
 from hypothesis import strategies as st
+from meshkit_chaos.history.retention_rules import BaselineRetention, RetentionRules, decide_retention
 from test_history_reading import past_invocations
 
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
-from meshkit_chaos.history.retention_rules import BaselineRetention, RetentionRules, decide_retention
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.slo import Duration
 

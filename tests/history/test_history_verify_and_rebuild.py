@@ -9,16 +9,17 @@ from pathlib import Path
 import pytest
 import sqlalchemy as sa
 from history_builder import START, all_results, evidence_of, make_variant, open_test_history, simulate_crash, write_results_dir
+from meshkit_chaos.history.retention_rules import RetentionRules
 
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.remote_sync import TransferReport, pull, push
+from meshkit_chaos.history.remote_pull import pull
+from meshkit_chaos.history.remote_push import TransferReport, push
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import plan_prune, prune_invocations
-from meshkit_chaos.history.retention_rules import RetentionRules
 from meshkit_chaos.history.run_invalidations import is_mark
 from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.report.verdict_json import encode_verdict

@@ -35,16 +35,19 @@ def store_results(job: TrustedJob, folders: Sequence[Path]) -> list[Path]:
 def report_results(job: TrustedJob, folders: Sequence[Path], *, gate: bool, for_bisect: bool) -> None:
     """Store the results, check the gate, and send notifications.
 
-    The results are stored first, so that no later error can lose a failure. A closed gate does not stop the notifications.
+    The results are stored first, so that no later error can lose a failure. Neither a closed gate nor a damaged or
+    unreachable history stops the notifications.
     """
     results = store_results(job, folders)
-    if not job.pull(commit=job.context.commit):
-        return
+    is_readable = job.pull()
     decided = gate and _decide_for_tested_build(job)
     _send(job, results, job.workspace / GATE_LOG if decided else None)
     job.push()
-    if for_bisect:
+    if is_readable and for_bisect:
         export_recent_results(job)
+    if is_readable and (keep := job.project.keep_bundles):
+        periods = options(keep=keep, keep_failing=keep, keep_logs=keep, keep_last=0)
+        job.steps.run("history", "prune", *filter(None, [job.remote]), *periods, "--yes")
 
 
 def notify_about_artifacts(job: TrustedJob, folders: Sequence[Path]) -> None:
@@ -55,9 +58,9 @@ def notify_about_artifacts(job: TrustedJob, folders: Sequence[Path]) -> None:
     results = find_results(folders)
     if newest is None and not results:
         raise CannotRun("there is no gate decision to notify about", hint="see the job that checks the gate")
-    if job.pull():
-        _send(job, results, newest)
-        job.push()
+    job.pull()
+    _send(job, results, newest)
+    job.push()
 
 
 def watch_schedule(job: TrustedJob) -> None:

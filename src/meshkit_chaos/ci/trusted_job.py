@@ -15,13 +15,16 @@ from meshkit_chaos.ci.job_page import show_storage_failure
 from meshkit_chaos.ci.job_variables import changed_variables, git_variables
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.trusted_checkout import fetch_source_history, fetch_trusted_project, inside_checkout
-from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.gate.history_window import pass_window
+from meshkit_chaos.errors import ChaosError, HistoryProblem
+from meshkit_chaos.gate.history_window import MINIMUM_WINDOW, pass_window
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.history.bare_git_repository import resolve_remote
-from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE
+from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE, open_history
+from meshkit_chaos.history.pull_status import PullStatus, read_pull_status, write_pull_status
+from meshkit_chaos.history.storage_url_opener import shared_git_stores
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, ProjectSettings, is_remote, require_shared_storage
+from meshkit_chaos.redaction.credentials import without_password
 
 _ARTIFACTS_VARIABLE: Final = "MESHKIT_CHAOS_ARTIFACTS"
 
@@ -42,16 +45,23 @@ class TrustedJob:
     artifacts: str | None
     remote: str
 
-    def pull(self, *, commit: str = "") -> bool:
-        """Download the results that the gate and the notifications need. Return whether that succeeded."""
+    def pull(self, *, commit: str = "", tolerate_damage: bool = False) -> bool:
+        """Download what the gate and the notifications need, and return whether the history could be read at all.
+
+        If not, or if damage may hide a failure of the commit, a later gate check is closed and names the cause.
+        """
         if not self.remote:
             return True
         try:
             window = pass_window(read_policy(self.project.policy_file, self.ref))
         except ChaosError:  # the step that needs the policy reports the error
-            window = None
-        limits = options(passes_since=window, commit=window and commit, no_logs=True)
-        return self.steps.run("history", "pull", self.remote, *limits) == 0
+            window = MINIMUM_WINDOW
+        with open_history(self.history, make=True) as history:
+            failure = f"the shared history {without_password(self.remote)} cannot be read; see the log of the job"
+            write_pull_status(history.store, PullStatus(is_partial=True, failure=failure))
+            limits = options(passes_since=window, commit=commit or self.context.commit, no_logs=True)
+            self.steps.run("history", "pull", self.remote, *limits, tolerate=HistoryProblem.exit_code * tolerate_damage)
+            return not read_pull_status(history.store).failure
 
     def push(self) -> bool:
         """Upload new results, decisions and delivery records. Return whether that succeeded."""
@@ -72,7 +82,9 @@ def open_trusted_job(steps: Steps, context: JobContext, history: str | None) -> 
     fetch_source_history(location)
     ref = f"origin/{context.trusted_branch}"
     with ExitStack() as stack:
-        local = stack.enter_context(tempfile.TemporaryDirectory(prefix="meshkit-chaos-history-")) if remote else location
+        scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="meshkit-chaos-history-")))
+        local = str(scratch / "history") if remote else location
+        stack.enter_context(shared_git_stores(scratch))
         stack.enter_context(changed_variables({**git_variables(), HISTORY_VARIABLE: local, _ARTIFACTS_VARIABLE: artifacts}))
         stack.enter_context(inside_checkout(ref, project.folder))
         yield TrustedJob(

@@ -18,6 +18,7 @@ from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.gate.stored_decisions import store_decision
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.evidence_archives import REPAIR_HINT
 from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.result_comparison import compare_results
@@ -40,9 +41,9 @@ EXIT_PROBLEMS: Final = 2
 _IMPORT_OUTCOMES: Final = {
     "new": "imported",
     "decision": "imported",
-    "grew": "imported again, with new runs",
+    "grew": "replaced a less complete copy",
     "known": "already imported",
-    "older": "skipped: a later state is already imported",
+    "older": "skipped: a more complete copy is already imported",
 }
 
 
@@ -51,7 +52,7 @@ class _HistoryGroup(CommandGroup):
 
     _more: Final = {
         **dict.fromkeys(("export", "push", "pull"), "history_transfer"),
-        **dict.fromkeys(("prune", "rebuild", "verify", "invalidate"), "history_maintenance"),
+        **dict.fromkeys(("prune", "rebuild", "repair", "verify", "invalidate"), "history_maintenance"),
         "lease": "history_lease",
         "project": "history_project",
     }
@@ -84,7 +85,7 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
     OUT can also be a decision of `gate check`, as its JSON output or its log. This command sends no notifications. Use `notify
     send` to import and notify in one step.
 
-    Exits with code 2 if a directory could not be imported. The other directories are still imported.
+    Exits with code 2 if a directory is damaged or could not be imported. The other directories are still imported.
     """
     results: list[dict[str, str]] = []
     with open_history(history, artifacts=artifacts, make=True) as opened:
@@ -100,13 +101,16 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
                 results.append({"out": str(out), "how": "refused", "why": error.message})
                 continue
             results.append({"out": str(out), "how": added.status, "invocation": added.invocation, "bundle": added.bundle})
+            if added.problem:
+                logger.warning(f"{out}: stored, but the gate is closed for its build: {added.problem}\nhint: {REPAIR_HINT}")
+                results[-1]["why"] = added.problem
     taken = [one for one in results if one["how"] != "refused"]
     if form == "json":
         click.echo(format_json(results))
     else:
         for one in taken:
             click.echo(f"{one.get('invocation', 'decision')}  {_IMPORT_OUTCOMES[one['how']]}  {one['out']}")
-    return 0 if len(taken) == len(results) else EXIT_PROBLEMS
+    return EXIT_PROBLEMS if any("why" in one for one in results) else 0
 
 
 @history_command.command("list", epilog="Example: meshkit-chaos history list --subject branch=main --limit 5")

@@ -1,30 +1,33 @@
-"""The ``history prune``, ``rebuild``, ``verify`` and ``invalidate`` commands, which maintain a history."""
+"""The ``history prune``, ``rebuild``, ``repair``, ``verify`` and ``invalidate`` commands, which maintain a history."""
 
 from __future__ import annotations
 
 import getpass
-from pathlib import Path
+from contextlib import nullcontext
 
 import click
 
 from meshkit_chaos.cli.history import EXIT_PROBLEMS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
-from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.cli.project_defaults import is_given
 from meshkit_chaos.execution.report_file_writer import render_reports
+from meshkit_chaos.gate.shared_history import find_shared_history
 from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.remote_project_area import open_project_area
+from meshkit_chaos.history.repair import repair_history
 from meshkit_chaos.history.retention_cleanup import (
-    find_expired_decisions,
+    OldBundle,
+    RetentionRules,
+    drop_files,
+    drop_reports,
     find_expired_deliveries,
-    find_expired_logs,
-    plan_prune,
-    prune_invocations,
+    find_old_bundles,
+    find_old_logs,
     remove_deliveries,
-    remove_files,
 )
-from meshkit_chaos.history.retention_rules import BaselineRetention, RetentionDecision, RetentionRules
+from meshkit_chaos.history.stored_files import StoredFiles
 from meshkit_chaos.history.verification_and_index_rebuild import CheckReport, rebuild_index, verify_history
-from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.report.history_text import align_columns, format_utc_minute
@@ -82,22 +85,46 @@ def _print_check_report(report: CheckReport, output_format: str) -> int:
     return EXIT_PROBLEMS if report.problems else 0
 
 
-@click.command("prune", epilog="Example: meshkit-chaos history prune --keep 90d --keep-subject version --yes")
+@click.command("repair", epilog="Example: meshkit-chaos history repair git:origin#chaos-history")
+@click.argument("remote", metavar="[REMOTE]", required=False)
 @add_history_options
-@click.option("--keep", default="90d", show_default=True, metavar="DURATION", help="Keep everything that is newer than this.")
+@FORMAT
+def repair_command(remote: str | None, history: str, artifacts: str | None, form: str) -> int:
+    """Repair REMOTE and this history. Without --history, the default REMOTE is the project's shared history.
+
+    A damaged or missing file is restored from the other side, or from an earlier commit of a git branch. If there is no intact
+    copy, the file is given up, and known failures keep blocking their builds. Nothing is force-pushed.
+    """
+    is_local = is_given(click.get_current_context(), "history")
+    remote = remote or ("" if is_local else find_shared_history(current_project()))
+    with open_history(history, artifacts=artifacts, make=bool(remote)) as opened:
+        repairs = list(repair_history(opened, remote))
+    if form == "json":
+        click.echo(format_json([{"store": one.where, "name": one.name, "action": one.action} for one in repairs]))
+        return 0
+    for one in repairs:
+        click.echo(f"{one.where}: {one.name}: {one.action}")
+    click.echo(f"{format_count(len(repairs), 'file')} repaired" if repairs else "nothing to repair")
+    return 0
+
+
+@click.command("prune", epilog="Example: meshkit-chaos history prune --keep 90d --keep-subject version --yes")
+@click.argument("remote", metavar="[REMOTE]", required=False)
+@add_history_options
+@click.option("--keep", default="90d", show_default=True, metavar="DURATION", help="Keep every bundle that is newer than this.")
 @click.option(
     "--keep-failing",
     default="365d",
     show_default=True,
     metavar="DURATION",
-    help="How long to keep the results of runs that did not pass.",
+    help="How long to keep the bundles of runs that did not pass.",
 )
 @click.option(
     "--keep-last",
     type=click.IntRange(0),
     default=20,
     show_default=True,
-    help="Keep at least this many results of each scenario, for each environment and cluster.",
+    help="Keep at least this many bundles of the same scenarios, for each branch and cluster.",
 )
 @click.option(
     "--keep-logs", default="30d", show_default=True, metavar="DURATION", help="Keep the logs of members for this long."
@@ -106,17 +133,13 @@ def _print_check_report(report: CheckReport, output_format: str) -> int:
     "--keep-subject",
     metavar="KEY[=VALUE]",
     multiple=True,
-    help="Keep results that were recorded with this `run --subject` label, such as branch=main. Can be repeated.",
+    help="Keep the bundles that were recorded with this `run --subject` label, such as branch=main. Can be repeated.",
 )
-@click.option(
-    "--policy",
-    "policy",
-    type=click.Path(path_type=Path),
-    help=f"Keep the results that this gate policy uses as baselines.  [default: {POLICY}, if it exists]",
-)
-@click.option("--yes", is_flag=True, help="Delete the results. Without this option, the command only lists them.")
+@click.option("--yes", is_flag=True, help="Delete the bundles. Without this option, the command only lists them.")
 @FORMAT
 def prune_command(
+    *,
+    remote: str | None,
     history: str,
     artifacts: str | None,
     keep: str,
@@ -124,81 +147,52 @@ def prune_command(
     keep_last: int,
     keep_logs: str,
     keep_subject: tuple[str, ...],
-    policy: Path | None,
     yes: bool,
     form: str,
 ) -> int:
-    """List old results, and with --yes delete them from this history. The last passing result of each scenario and the gate's
-    baselines are kept.
+    """List the old bundles of this history or of REMOTE, and with --yes drop them with their logs and reports.
 
-    A later `history pull` does not restore pruned results, and the history remembers which of them failed. Remotes are not
-    changed.
+    Verdicts, measurements and gate decisions are kept for ever. A later push or pull does not restore a dropped bundle. In
+    a git branch, the earlier commits still have the files.
     """
-    default = current_project().policy_file
-    file = policy or (default if default.is_file() else None)
     rules = RetentionRules(
         keep=parse_duration_option(keep, option="--keep"),
         keep_failing=parse_duration_option(keep_failing, option="--keep-failing"),
+        keep_logs=parse_duration_option(keep_logs, option="--keep-logs"),
         keep_last=keep_last,
         keep_subjects={key: value for key, _, value in (text.partition("=") for text in keep_subject)},
-        compared=_load_compared_releases(file, SystemClock().wall_ns()) if file else None,
     )
-    with open_history(history, artifacts=artifacts) as opened:
-        fates = plan_prune(opened, rules)
-        going = [fate for fate in fates if not fate.kept]
-        expired_deliveries = find_expired_deliveries(opened, rules)
-        logs = find_expired_logs(opened, parse_duration_option(keep_logs, option="--keep-logs"))
-        unindexed = (*logs, *find_expired_decisions(opened, rules))
-        files = (
-            prune_invocations(opened, going) + remove_deliveries(opened, expired_deliveries) + remove_files(opened, unindexed)
-            if yes
-            else 0
-        )
+    with (
+        open_history(history, artifacts=artifacts, make=bool(remote)) as opened,
+        open_project_area(remote, opened, register=False) if remote else nullcontext(opened.store) as store,
+    ):
+        stored, now = StoredFiles(store, store.names()), opened.clock.wall_ns()
+        old, logs = list(find_old_bundles(stored, rules, now=now)), find_old_logs(stored, rules, now=now)
+        going = [one.record for one in old if not one.kept]
+        deliveries = () if remote else find_expired_deliveries(opened, rules)
+        files = drop_files(stored, going, logs) if yes else 0
+        files += drop_reports(opened) + remove_deliveries(opened, deliveries) if yes and not remote else 0
     if form == "json":
-        which = [{"invocation": fate.invocation.invocation, "kept": fate.kept, "goes": not fate.kept} for fate in fates]
-        click.echo(
-            format_json(
-                {"done": yes, "invocations": which, "deliveries": len(expired_deliveries), "logs": len(logs), "files": files}
-            )
-        )
+        which = [{"invocation": one.record.invocation.invocation, "kept": one.kept, "goes": not one.kept} for one in old]
+        counts = {"deliveries": len(deliveries), "logs": len(logs), "files": files}
+        click.echo(format_json({"done": yes, "invocations": which, **counts}))
         return 0
-    for line in align_columns([_format_prune_row(fate) for fate in fates]) if fates else ():
+    for line in align_columns([_format_prune_row(one) for one in old]) if old else ():
         click.echo(line)
     did = f"pruned; {format_count(files, 'file')} removed" if yes else "would be pruned; add --yes to prune"
-    records = f" and {format_count(len(expired_deliveries), 'delivery record')}" if expired_deliveries else ""
+    records = f" and {format_count(len(deliveries), 'delivery record')}" if deliveries else ""
     records += f" and the logs of {len(logs)}" if logs else ""
-    click.echo(f"{format_count(len(going), 'invocation')}{records} {did}")
+    click.echo(f"{format_count(len(going), 'bundle')}{records} {did}")
     return 0
 
 
-def _load_compared_releases(policy_file: Path, now: int) -> BaselineRetention | None:
-    """Return the releases that a gate policy uses as regression baselines, now or later, so that pruning keeps them.
-
-    Return None if the policy has no regression check.
-    """
-    from meshkit_chaos.gate.policy_and_override_reading import read_policy  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.regression_check import MAX_BASELINE_RESULTS, MAX_CLUSTER_BASELINE_RESULTS  # noqa: PLC0415  # start-up time
-
-    policy = read_policy(policy_file, None)
-    if policy.regression is None:
-        return None
-    baseline = policy.regression.baseline
-    before = now - baseline.lag.ns if baseline.until is None else min(baseline.until, now - baseline.lag.ns)
-    clusters = dict.fromkeys(policy.compared_clusters, MAX_CLUSTER_BASELINE_RESULTS)
-    return BaselineRetention(subject=baseline.subject, before=before, newest=MAX_BASELINE_RESULTS, clusters=clusters)
-
-
-def _format_prune_row(decision: RetentionDecision) -> tuple[str, str, str, str]:
-    """Return the row for one stored ``run`` command in the table of ``history prune``.
-
-    The cells are its time, verdict and id, and whether it is kept or pruned.
-    """
-    invocation = decision.invocation
+def _format_prune_row(old: OldBundle) -> tuple[str, str, str, str]:
+    invocation = old.record.invocation
     return (
         format_utc_minute(invocation.at),
         invocation.verdict,
         invocation.invocation,
-        f"kept: {decision.kept}" if decision.kept else "to prune",
+        f"kept: {old.kept}" if old.kept else "to prune",
     )
 
 

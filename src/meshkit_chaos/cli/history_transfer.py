@@ -16,13 +16,15 @@ from meshkit_chaos.cli.project_defaults import require_remote
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.commit_name_resolution import full_hash
+from meshkit_chaos.history.bundle_evaluation import no_documents
 from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidence
+from meshkit_chaos.history.file_store import blob_path
 from meshkit_chaos.history.member_log_archives import read_logs
-from meshkit_chaos.history.old_passes import PassWindow
+from meshkit_chaos.history.partial_pull import PartialPull
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.remote_project_area import open_project_area
-from meshkit_chaos.history.remote_sync import TransferReport, pull, push
-from meshkit_chaos.history.result_import_and_storage import no_documents
+from meshkit_chaos.history.remote_pull import pull
+from meshkit_chaos.history.remote_push import TransferReport, push
 from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
@@ -38,7 +40,7 @@ _REMOTE = click.argument("remote", metavar="[REMOTE]", required=False, callback=
 @FORMAT
 def push_command(remote: str, history: str, artifacts: str | None, form: str) -> int:
     """Upload the results that REMOTE does not have yet. REMOTE is a directory, s3://bucket/prefix or git:PATH-OR-URL#branch.
-    Existing files there are never changed.
+    A file there is replaced only if it is damaged, and this history has an intact copy.
 
     A missing git branch is created as an orphan branch, separate from the source code. Concurrent pushes are safe.
     """
@@ -58,16 +60,16 @@ def push_command(remote: str, history: str, artifacts: str | None, form: str) ->
 @click.option(
     "--passes-since",
     metavar="DURATION",
-    help="Skip invocations that passed entirely and are older than DURATION, such as 30d. Failures and the last results of "
-    "each scenario are pulled at any age.",
+    help="Of the invocations that are older than DURATION, such as 30d, pull only the few that the gate and the notifications "
+    "need.",
 )
 @click.option(
     "--commit",
     "commits",
     metavar="COMMIT",
     multiple=True,
-    help="With --passes-since, pull every result of COMMIT, the commit that the gate will check. Repeatable. The default is "
-    "all commits that were tested within DURATION.",
+    help="Pull every result of COMMIT, the commit that the gate will check, and only the small records of other commits. "
+    "Repeatable. With --passes-since, the default is all commits that were tested within DURATION.",
 )
 @click.option("--no-logs", is_flag=True, help="Do not pull the members' logs.")
 @click.option(
@@ -90,22 +92,25 @@ def pull_command(
     documents: bool,
     form: str,
 ) -> int:
-    """Download the results that REMOTE has and this history does not. Results that you pruned here are not restored.
+    """Download the results that REMOTE has and this history does not. Bundles that you pruned here are not restored.
 
-    An altered bundle is reported and rejected, and the rest is imported. The command then exits with code 2.
+    A damaged file is reported and rejected, and the rest is imported. The command then exits with code 2.
     """
     if since and passes_since:
         raise UsageError("--since and --passes-since cannot be combined", hint="remove --since, which also skips failures")
     window = parse_duration_option(passes_since, option="--passes-since") if passes_since else None
-    labels = tuple(label for commit in commits if commit.strip() for label in (commit, full_hash(commit.strip(), Path())))
+    labels = tuple(
+        label for commit in commits if commit.strip() for label in (commit, full_hash(commit.strip(), Path())) if label
+    )
     with (
         open_history(history, artifacts=artifacts, make=True) as opened,
         open_project_area(remote, opened, register=False) as shelf,
     ):
         oldest = opened.clock.wall_ns() - parse_duration_option(since, option="--since").ns if since else 0
         make = render_reports if documents else no_documents
-        passes = None if window is None else PassWindow(since=opened.clock.wall_ns() - window.ns, commits=labels)
-        pulled = pull(opened, shelf, since=oldest, passes=passes, logs=not no_logs, documents=make)
+        recent = opened.clock.wall_ns() - window.ns if window else 0
+        partial = PartialPull(since=recent, commits=labels) if window or labels else None
+        pulled = pull(opened, shelf, since=oldest, partial=partial, logs=not no_logs, documents=make)
         return _print_transfer(pulled, f"pulled from {shelf.where}", form)
 
 
@@ -113,6 +118,8 @@ def _print_transfer(transferred: TransferReport, action: str, output_format: str
     """Print what a push or pull of the run history copied. Return exit code 2 if anything was rejected, and 0 otherwise."""
     for name, why in transferred.refused:
         logger.warning(f"{name}: rejected: {why}")
+    for name in transferred.repaired:
+        logger.info(f"{name}: replaced a damaged copy")
     if output_format == "json":
         rejected = [{"name": name, "why": why} for name, why in transferred.refused]
         counts = {
@@ -159,7 +166,10 @@ def export_command(folder: Path, names: tuple[str, ...], history: str, artifacts
         bundles = opened.bundles()
         if unknown := [name for name in names if name not in bundles]:
             raise UsageError(f"the history has no invocation {unknown[0]}", hint="`meshkit-chaos history list` lists them")
-        chosen = names or tuple(sorted(bundles))
+        stored = opened.store.names("runs")
+        chosen = [name for name in names or sorted(bundles) if bundles[name] in stored]
+        if absent := len(names or bundles) - len(chosen):
+            logger.warning(f"warning: skipped {format_count(absent, 'invocation')} whose bundle was dropped or not pulled")
         if taken := [name for name in chosen if (folder / name).exists()]:
             raise UsageError(
                 f"{folder / taken[0]} already exists", hint="choose another directory; existing results are never overwritten"
@@ -168,10 +178,9 @@ def export_command(folder: Path, names: tuple[str, ...], history: str, artifacts
             write_evidence(unpack_bundle(bundles[name], opened.store.read(bundles[name])), folder / name)
             write_evidence(_read_member_logs(opened, name), folder / name)
             for row in opened.documents(name):
-                of = row["digest"]
-                write_derived(folder / name / row["name"], opened.store.read(f"sha256/{of[:2]}/{of[2:]}"))
+                write_derived(folder / name / row["name"], opened.store.read(blob_path(row["digest"])))
     if form == "json":
         click.echo(format_json([str(folder / name) for name in chosen]))
     else:
         click.echo(f"{format_count(len(chosen), 'invocation')} exported to {folder}")
-    return 0
+    return EXIT_PROBLEMS if names and absent else 0

@@ -30,7 +30,8 @@ from meshkit_chaos.notify.trigger_event_builders import build_gate_triggers, bui
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.result_import_and_storage import EvaluatedBundle, History
+    from meshkit_chaos.history.bundle_evaluation import EvaluatedBundle
+    from meshkit_chaos.history.result_import_and_storage import History
     from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
     from meshkit_chaos.notify.route_explanations import ExplainedEvent
     from meshkit_chaos.notify.routing_config_model import Routing
@@ -148,14 +149,14 @@ def _evaluate_results_directory(out: Path) -> EvaluatedBundle:
 
     Raises HistoryProblem if the directory has no invocation log.
     """
+    from meshkit_chaos.history.bundle_evaluation import evaluate_evidence  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.evidence_archives import collect_evidence  # noqa: PLC0415  # start-up time
     from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.result_import_and_storage import evaluate_evidence  # noqa: PLC0415  # start-up time
 
     evidence = collect_evidence(out)
     if INVOCATION_LOG not in evidence:
         raise HistoryProblem(f"{out} contains no {INVOCATION_LOG}", hint="pass the directory that you used as --out")
-    return evaluate_evidence(evidence)
+    return evaluate_evidence(evidence, out=out)
 
 
 def _render_messages(

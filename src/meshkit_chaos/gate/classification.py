@@ -162,7 +162,9 @@ class Classifier:
             ran, used = record.scenarios[stored.scenario], record.environments.get(stored.scenario)
             required = self._scenario_in(defined, used)
             wanted = self._required_environment(stored, defined, used)
-            if not (wanted and used) or len(wanted.members) == len(used.members):  # another size shows nothing
+            # Another size shows nothing, and the samples of other builds are not pulled.
+            is_same_size = not (wanted and used) or len(wanted.members) == len(used.members)
+            if is_same_size and (self.sources.subject.tested_by(stored) or self.sources.subject.is_named_by_failure(stored)):
                 result = with_missed_objectives(result, required, ran, used, records)
             limits = {own.id: one.within.ns for one, own in pair_objectives(required, ran) if one.within and has_limit(one)}
             result = with_lower_limits(result, limits)

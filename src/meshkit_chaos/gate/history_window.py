@@ -7,8 +7,8 @@ from typing import Final
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.slo import Duration
 
-_MINIMUM: Final = Duration.parse("30d")
-"""Longer than the gate's fixed periods: 14 days for digests, and ten nights for timing-dependent failures."""
+MINIMUM_WINDOW: Final = Duration.parse("11d")
+"""Longer than the ten nights of rule 6."""
 _MAXIMUM: Final = Duration.parse("365d")
 """Options accept no duration of more than a year."""
 _DAY: Final = Duration.parse("1d")
@@ -27,5 +27,5 @@ def pass_window(policy: Policy) -> Duration | None:
         *(period.ns for period in policy.exercised_within.values()),
         policy.nightly.grace.ns if policy.nightly else 0,
     ]
-    window = max(_MINIMUM.ns, max(periods) + _DAY.ns)  # the extra day allows for clocks that differ
+    window = max(MINIMUM_WINDOW.ns, max(periods) + _DAY.ns)  # the extra day allows for clocks that differ
     return Duration(window) if window <= _MAXIMUM.ns else None

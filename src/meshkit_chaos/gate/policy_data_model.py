@@ -222,11 +222,6 @@ class Policy(Struct, frozen=True, kw_only=True):
         return len({name for one in self.requirements for name in one.clusters}) or len(self.environments.required) or 1
 
     @property
-    def compared_clusters(self) -> tuple[str, ...]:
-        """The clusters whose results are compared with their own baseline."""
-        return tuple(dict.fromkeys(name for one in self.requirements if one.regression for name in one.clusters))
-
-    @property
     def trunks(self) -> tuple[str, ...]:
         """The default branches and other literally named protected branches.
 

@@ -17,6 +17,7 @@ from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.commit_name_resolution import full_hash
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evaluation_entry_point import close_decision, evaluate_gate
+from meshkit_chaos.gate.history_damage import HistoryCheck
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.override_renewals import snapshots_from_log
 from meshkit_chaos.gate.override_signatures import check_signatures
@@ -28,7 +29,6 @@ from meshkit_chaos.gate.shared_history import pull_shared_history
 from meshkit_chaos.gate.sources import open_sources
 from meshkit_chaos.gate.stored_decisions import store_decision, stored_overrides
 from meshkit_chaos.gate.tested_digests import TESTED, last_tested_digests
-from meshkit_chaos.gate.unindexed_results_check import apply_unindexed_files, find_unindexed_files
 from meshkit_chaos.git import cached_git_queries
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.data_model import HistoryReader
@@ -77,18 +77,20 @@ class Gate(Struct, frozen=True, kw_only=True):
         ``reader`` reads the same history. ``file`` holds the overrides as they were read, and their review status is determined
         here from git and the log. The gate stays closed if its log was altered.
         """
-        log, missing = self._verify_log(), find_unindexed_files(history, history.store)
+        log, files = self._verify_log(), HistoryCheck(history, history.store)
         checked = check_signatures(file.entries, self.signers) if self.signers else ()
-        overrides = self._with_override_history(file, policy, log, None if missing.unlisted else history.store)
+        overrides = self._with_override_history(file, policy, log, None if files.unlisted else history.store)
 
         def decide_for(build: Subject) -> Decision:
-            """Return the gate's decision for one build, after resolving its commit with git."""
-            sources = open_sources(history, reader, policy, build, now=now, ref=self.policy_ref)
-            found = evaluate_gate(sources, overrides, checked=checked)
-            return apply_unindexed_files(missing, found, policy, sources.subject, history.store)
+            """Decide on another build, for advice. Its bundles were not pulled, so they are not checked."""
+            return evaluate_gate(
+                open_sources(history, reader, policy, build, now=now, ref=self.policy_ref), overrides, checked=checked
+            )
 
-        decision = with_releasable_commit(
-            decide_for(subject), subject, overrides, self.overrides or Path(OVERRIDES), decide_for
+        sources = open_sources(history, reader, policy, subject, now=now, ref=self.policy_ref)
+        decision = evaluate_gate(sources, overrides, checked=checked)
+        decision = files.apply(
+            with_releasable_commit(decision, subject, overrides, self.overrides or Path(OVERRIDES), decide_for), sources
         )
         if log.problems:
             sentence = f"the gate log was altered, so no decision can be added to it: {log.problems[0]}"
@@ -127,7 +129,7 @@ def check_release(
     if not tested and not subject.known(policy.match):
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         raise UsageError(f"the policy has `match: {policy.match}`, so {option} is required", hint=f"add {option}")
-    problem = remote and pull_shared_history(remote, policy, subject.commit, history=history, artifacts=artifacts)
+    problem = remote and pull_shared_history(remote, policy, subject, history=history, artifacts=artifacts)
     with read_history(history, artifacts=artifacts) as opened:
         if not isinstance(opened, ReadOnlyHistory):  # a plain history is always the first project
             reject_renamed_repository(history, artifacts=artifacts)

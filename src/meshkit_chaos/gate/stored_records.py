@@ -11,13 +11,14 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.errors import ChaosError
+from meshkit_chaos.errors import ChaosError, HistoryProblem
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
-from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidence
+from meshkit_chaos.history.evidence_archives import month_of, unpack_bundle, write_evidence
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader
-from meshkit_chaos.history.recorded_scenarios import load_recorded_scenarios
+from meshkit_chaos.history.recorded_scenarios import read_recorded_scenarios
+from meshkit_chaos.history.stored_files import StoredFiles
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.scenario.model import Scenario
 
@@ -39,7 +40,19 @@ class Records:
 
 def open_records(index: IndexReader, store: Store) -> Records:
     """Return the lookups for a history."""
-    return Records(cache(partial(load_recorded_scenarios, index, store)), partial(_evaluate_records, index, store))
+    list_month = cache(partial(StoredFiles.list_results, store))
+
+    @cache
+    def read_definitions(invocation: str) -> RecordedScenarios | None:
+        if (bundle := index.bundle_of(invocation)) is None:
+            return None
+        try:
+            record = list_month(month_of(bundle)).read_record(bundle)
+            return (record and record.read_definitions()) or read_recorded_scenarios(unpack_bundle(bundle, store.read(bundle)))
+        except HistoryProblem:
+            return None
+
+    return Records(read_definitions, partial(_evaluate_records, index, store))
 
 
 def _evaluate_records(index: IndexReader, store: Store, invocation: str, scenario: Scenario | None) -> Mapping[str, Verdict]:

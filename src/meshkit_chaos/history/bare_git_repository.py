@@ -21,9 +21,13 @@ from meshkit_chaos.git import (
     config_variables,
     safe_directory_hint,
 )
+from meshkit_chaos.history.outage_retry import HistoryAway, one_timeout
 from meshkit_chaos.redaction.credentials import without_password
 
+AUTHOR_EMAIL: Final = "meshkit-chaos@users.noreply.invalid"
 _TIMEOUT_S: Final = 600
+_FIRST_ANSWER_S: Final = 60
+"""The timeout of ``ls-remote``, with which every transfer begins."""
 _AUTHENTICATION: Final = r"^(http\.|credential\.|url\.|core\.sshcommand$)"
 _INHERITED: Final = ("GIT_SSH", "GIT_SSL_", "GIT_ASKPASS", "GIT_CONFIG_", "GIT_PROXY_", "GIT_HTTP_")
 """Prefixes of the variables with which CI jobs give git its credentials, certificates and proxy."""
@@ -85,12 +89,15 @@ class BareRepository:
 
     def _run_process(self, *arguments: str, data: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         """Run git without checking its exit code. Raises HistoryProblem if git is missing or times out."""
-        try:
-            return call_git(arguments, directory=self._folder, timeout_s=_TIMEOUT_S, environment=self._environment, stdin=data)
-        except GitUnavailable as error:
-            if isinstance(error.__cause__, subprocess.TimeoutExpired):
-                raise self.problem("used", f"git {arguments[0]} took longer than {_TIMEOUT_S} s") from error
-            raise HistoryProblem(str(error), hint="install it, or use a directory or s3:// instead") from error
+        timeout = _FIRST_ANSWER_S if arguments[0] == "ls-remote" else _TIMEOUT_S
+        with one_timeout(self._where):
+            try:
+                return call_git(arguments, directory=self._folder, timeout_s=timeout, environment=self._environment, stdin=data)
+            except GitUnavailable as error:
+                if isinstance(error.__cause__, subprocess.TimeoutExpired):
+                    problem = f"{self._where} cannot be used: git {arguments[0]} took longer than {timeout} s"
+                    raise HistoryAway(problem, hint="check the URL, and that the server is running") from error
+                raise HistoryProblem(str(error), hint="install it, or use a directory or s3:// instead") from error
 
     def problem(self, action: str, message: str) -> HistoryProblem:
         """Build the HistoryProblem for a failed git command. ``action`` completes the message "cannot be …".
@@ -125,7 +132,7 @@ def _git_environment(settings: list[tuple[str, str]]) -> dict[str, str]:
     return {**plain, **config_variables([*kept, *inherited]), **author}
 
 
-_AUTHOR: Final = {"NAME": "meshkit-chaos", "EMAIL": "meshkit-chaos@users.noreply.invalid"}
+_AUTHOR: Final = {"NAME": "meshkit-chaos", "EMAIL": AUTHOR_EMAIL}
 
 
 def _read_auth_settings() -> tuple[list[tuple[str, str]], str]:

@@ -301,16 +301,6 @@ class PastInvocation(Struct, frozen=True, kw_only=True):
     announced: tuple[str, ...]
 
 
-class ResultOutline(Struct, frozen=True, kw_only=True):
-    """The few fields of a scenario result that are needed to decide whether the history may prune it."""
-
-    invocation: str
-    scenario: str
-    environment_class: str
-    verdict: VerdictName
-    counts: bool
-
-
 class ResultCell(Struct, frozen=True, kw_only=True, gc=False):
     """A summary of one result, as one cell of an overview table.
 

@@ -26,7 +26,7 @@ from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import optional_table_creation
 from meshkit_chaos.history.change_tracking_triggers import create_change_triggers
 from meshkit_chaos.history.index_tables import metadata
-from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry
+from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry, one_timeout
 from meshkit_chaos.history.postgres_connection_check import replace_dead_connections
 from meshkit_chaos.history.schema_compatibility_checks import SCHEMA_VERSION
 
@@ -253,7 +253,7 @@ def _open_and_migrate(engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> 
     """Open a history database on a SQLAlchemy engine and upgrade it to the newest schema. Raises HistoryProblem."""
     database = Database(engine, name=name, retry=retry)
     try:
-        retry(_migrate, database)
+        retry(one_timeout(name)(_migrate), database)
     except HistoryProblem:
         database.close()
         raise

@@ -25,7 +25,8 @@ from meshkit_chaos.history.evidence_file_classification import Evidence, digest,
 MAX_EVIDENCE_BYTES: Final = 128 * 2**20
 """The size limit for the evidence of one invocation. A nightly run of twenty scenarios has a few MB."""
 MAX_FILES: Final = 100_000
-_CROCKFORD: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
+REPAIR_HINT: Final = "import an intact copy of the results, or run `meshkit-chaos history repair`"
+_CROCKFORD: Final = str.maketrans("ABCDEFGHJKMNPQRSTVWXYZ", "ABCDEFGHIJKLMNOPQRSTUV")
 _ULID: Final = r"[0-9A-HJKMNP-TV-Z]{26}"
 _NAME: Final = re.compile(rf"runs/[0-9]{{4}}/[0-9]{{2}}/({_ULID})-([0-9a-f]{{16}})\.tar\.gz")
 _FOLDER: Final = re.compile(r"runs(?:/[^/]+){0,3}")
@@ -41,12 +42,28 @@ class BundleName:
     digest: str
 
     @property
-    def started_ms(self) -> int:
-        """The start of the invocation in ms since the epoch, from the first 48 bits of its ULID."""
-        ms = 0
-        for letter in self.invocation[:10]:
-            ms = ms << 5 | _CROCKFORD.index(letter)
-        return ms
+    def at(self) -> int:
+        """The start of the invocation, in ns since the epoch."""
+        return ulid_time_ns(self.invocation)
+
+
+def ulid_time_ns(ulid: str) -> int:
+    """Return the time in the first 48 bits of a ULID, in ns since the epoch."""
+    return int(ulid[:10].translate(_CROCKFORD), 32) * 10**6
+
+
+def is_bundle(name: str) -> bool:
+    return _NAME.fullmatch(name) is not None
+
+
+def invocation_of(bundle: str) -> str:
+    """Return the invocation's id in a bundle's name."""
+    return bundle.rpartition("/")[2].partition("-")[0]
+
+
+def month_of(bundle: str) -> str:
+    """Return the directory of a bundle's month, such as ``2026/11``."""
+    return bundle.removeprefix("runs/").rpartition("/")[0]
 
 
 def parse_bundle_name(name: str) -> BundleName | None:
@@ -114,14 +131,11 @@ def unpack_bundle(name: str, data: bytes) -> dict[str, bytes]:
         )
     tar = decompress_limited(name, data)
     if digest(tar)[:16] != parsed.digest:
-        raise HistoryProblem(f"the bundle {name} was altered: its digest is {digest(tar)[:16]}", hint=_HINT)
+        raise HistoryProblem(f"the bundle {name} was altered: its digest is {digest(tar)[:16]}", hint=REPAIR_HINT)
     evidence = read_tar_files(name, tar)
     if build_tar(evidence) != tar:
-        raise HistoryProblem(f"the bundle {name} contains extra data, so it was not written by meshkit-chaos", hint=_HINT)
+        raise HistoryProblem(f"the bundle {name} contains extra data, so it was not written by meshkit-chaos", hint=REPAIR_HINT)
     return evidence
-
-
-_HINT: Final = "delete or restore the bundle in the remote or artifact store that it came from; other bundles are not affected"
 
 
 def build_tar(evidence: Evidence) -> bytes:
@@ -147,9 +161,9 @@ def decompress_limited(name: str, data: bytes) -> bytes:
             rest = unpacker.unconsumed_tail
             _check_size_limits(out.tell() - MAX_FILES * tarfile.BLOCKSIZE, 0, f"the bundle {name}")
     except zlib.error as error:
-        raise HistoryProblem(f"the bundle {name} cannot be unpacked: {error}", hint=_HINT) from error
+        raise HistoryProblem(f"{name} cannot be unpacked: {error}", hint=REPAIR_HINT) from error
     if not unpacker.eof or unpacker.unused_data:
-        raise HistoryProblem(f"the bundle {name} is truncated or has trailing data", hint=_HINT)
+        raise HistoryProblem(f"{name} is truncated or has trailing data", hint=REPAIR_HINT)
     return out.getvalue()
 
 
@@ -163,13 +177,15 @@ def read_tar_files(name: str, tar: bytes, *, is_allowed: Callable[[str], bool] =
         with tarfile.open(fileobj=io.BytesIO(tar), mode="r:") as opened:
             for member in opened:
                 if member.type != tarfile.REGTYPE or not is_allowed(member.name) or member.name in evidence:
-                    raise HistoryProblem(f"the bundle {name} contains the unexpected file {member.name[:200]!r}", hint=_HINT)
+                    raise HistoryProblem(
+                        f"the bundle {name} contains the unexpected file {member.name[:200]!r}", hint=REPAIR_HINT
+                    )
                 file = opened.extractfile(member)
                 assert file is not None, "a regular file has content"
                 evidence[member.name] = file.read()
                 _check_size_limits(0, len(evidence), f"the bundle {name}")
     except (tarfile.TarError, ValueError, EOFError, OverflowError, UnicodeError) as error:
-        raise HistoryProblem(f"the bundle {name} is not a valid archive: {error}", hint=_HINT) from error
+        raise HistoryProblem(f"the bundle {name} is not a valid archive: {error}", hint=REPAIR_HINT) from error
     return evidence
 
 
@@ -180,7 +196,7 @@ def _check_size_limits(size: int, files: int, label: str) -> None:
     """
     if size > MAX_EVIDENCE_BYTES or files > MAX_FILES:
         raise HistoryProblem(
-            f"{label} contains more than {MAX_EVIDENCE_BYTES} bytes or {MAX_FILES} files of evidence", hint=_HINT
+            f"{label} contains more than {MAX_EVIDENCE_BYTES} bytes or {MAX_FILES} files of evidence", hint=REPAIR_HINT
         )
 
 

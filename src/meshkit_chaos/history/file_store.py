@@ -1,7 +1,7 @@
 """The interface of the stores for bundles, marks and documents, and its implementation in a local directory.
 
-A store maps names to bytes, and is append-only except for pruning. A name is a relative path of plain words. ``add`` never
-replaces a file. In a directory, files appear atomically and links are not followed.
+A store maps names to bytes. A name is a relative path of plain words. ``add`` never replaces a file, and only repairs and
+retention use ``change``. In a directory, files appear atomically and links are not followed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ _NAME: Final = re.compile(r"[a-z0-9][A-Za-z0-9_-]*(?:/[A-Za-z0-9][A-Za-z0-9_.-]*
 
 
 class FileStore(Protocol):
-    """An append-only store of named files, such as a directory, an S3 bucket or a git branch."""
+    """A store of named files, such as a directory, an S3 bucket or a git branch."""
 
     @property
     def where(self) -> str:
@@ -47,16 +47,20 @@ class FileStore(Protocol):
         """Store the files that do not exist yet, and return their number. All files exist afterwards."""
         ...
 
+    def change(self, files: Mapping[str, bytes | None]) -> None:
+        """Write files whether or not they exist, and then delete those whose content is None."""
+        ...
+
+    def holds(self, name: str, data: bytes) -> bool:
+        """Return whether a file that was listed certainly has this content, without downloading it."""
+        ...
+
 
 class Store(FileStore, Protocol):
-    """A file store that can also list a subdirectory and remove files."""
+    """A file store that can also list a subdirectory."""
 
     def names(self, below: str = "") -> frozenset[str]:
         """Return the names of the stored files, or only of those in the directory ``below``."""
-        ...
-
-    def remove(self, name: str) -> None:
-        """Delete a file from the store."""
         ...
 
 
@@ -96,8 +100,11 @@ def is_safe_name(name: str) -> bool:
 
 def blob_name(data: bytes) -> str:
     """Return the name under which a file with this content is stored: ``sha256/`` followed by its digest."""
-    hexed = digest(data)
-    return f"sha256/{hexed[:2]}/{hexed[2:]}"
+    return blob_path(digest(data))
+
+
+def blob_path(sha256: str) -> str:
+    return f"sha256/{sha256[:2]}/{sha256[2:]}"
 
 
 class FolderStore:
@@ -156,10 +163,21 @@ class FolderStore:
                 raise self._io_problem("written", error, folder) from error
         return added
 
-    def _add(self, name: str, data: bytes) -> bool:
-        """Write one file atomically unless it exists, and return whether it was written."""
+    def change(self, files: Mapping[str, bytes | None]) -> None:
+        for name, data in sorted(files.items(), key=lambda file: file[1] is None):
+            if data is None:
+                self._remove(name)
+            else:
+                self._add(name, data, replace=True)
+                _fsync_directory(self._safe_path(name).parent)
+
+    def holds(self, name: str, data: bytes) -> bool:
+        return try_read(self, name)[1] == data
+
+    def _add(self, name: str, data: bytes, *, replace: bool = False) -> bool:
+        """Write one file atomically, and return whether it was written."""
         path = self._safe_path(name)
-        if os.path.lexists(path):
+        if os.path.lexists(path) and not replace:
             return False
         temporary = path.with_name(f".{path.name}.{secrets.token_hex(6)}")
         try:
@@ -168,7 +186,7 @@ class FolderStore:
                 file.write(data)
                 file.flush()
                 os.fsync(file.fileno())
-            os.link(temporary, path)
+            (os.replace if replace else os.link)(temporary, path)
         except FileExistsError:
             return False
         except OSError as error:
@@ -178,7 +196,7 @@ class FolderStore:
                 temporary.unlink(missing_ok=True)
         return True
 
-    def remove(self, name: str) -> None:
+    def _remove(self, name: str) -> None:
         try:
             self._safe_path(name).unlink(missing_ok=True)
         except OSError as error:

@@ -44,6 +44,6 @@ def verify_decision_file(name: str, data: bytes) -> bytes:
     if not name.endswith(f"-{digest(data)[:16]}.json"):
         raise HistoryProblem(
             f"the decision {name} was altered: its digest differs",
-            hint="delete this file from the remote or artifact store that it came from",
+            hint="run `meshkit-chaos history repair`",
         )
     return data

@@ -1,23 +1,29 @@
 """A file store in an orphan git branch, so that the history survives between CI jobs without a server.
 
-Files are added as new commits, and nothing is force-pushed. All work happens in temporary bare repositories. From the current
+Every change is a new commit, and nothing is force-pushed. All work happens in temporary bare repositories. From the current
 repository, only the remotes and authentication settings are read, and its work tree, index and refs are untouched. Raises
 HistoryProblem for a branch with other content, and for any git error, with git's own message.
 """
 
 from __future__ import annotations
 
+import hashlib
+import itertools
 import re
 import secrets
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.bare_git_repository import BareRepository, resolve_remote
+from meshkit_chaos.history.bare_git_repository import AUTHOR_EMAIL, BareRepository, resolve_remote
+from meshkit_chaos.history.evidence_archives import is_bundle
 from meshkit_chaos.history.file_store import BATCH_BYTES, FileOrProblem, check_file_size, is_safe_name, require_content
+from meshkit_chaos.history.invocation_records import parse_record_name
+from meshkit_chaos.logs import logger
 from meshkit_chaos.redaction.credentials import without_password
+from meshkit_chaos.text_formatting import format_count
 
 SCHEME: Final = "git:"
 DEFAULT_BRANCH: Final = "chaos-history"
@@ -26,7 +32,7 @@ _README: Final = b"""# History of meshkit-chaos
 
 This branch holds run bundles and marks, and no source code. It is only ever appended to, by `meshkit-chaos history push`.
 """
-"""The exact bytes that identify a history branch. They must never change."""
+"""The bytes by which every release identifies a history branch. They must never change."""
 _LOCAL_REF: Final = "refs/kept/history"
 _PARTIAL_CLONE_CONFIG: Final = {
     "core.repositoryformatversion": "1",
@@ -37,7 +43,10 @@ _PARTIAL_CLONE_CONFIG: Final = {
 }
 _FETCH_BLOBS: Final = ("-c", "fetch.negotiationAlgorithm=noop", "fetch", "--quiet", "--no-tags", "--stdin", "there")
 """Negotiation is off, because a server assumes that a client with a commit also has that commit's blobs."""
-_MAX_PUSH_ATTEMPTS: Final = 40
+_ALL_COMMITS: Final = "--depth=2147483647"
+_MAX_LOCKED_PUSHES: Final = 20
+"""The number of pushes in a row that may find the branch locked, although it does not move."""
+_LONGEST_PAUSE_MS: Final = 2000
 
 
 class GitBranchStore:
@@ -101,33 +110,64 @@ class GitBranchStore:
         check_file_size(size, f"{self.where}/{name}")
         return size
 
-    def add(self, files: Mapping[str, bytes]) -> int:
-        """Push the files that the branch lacks as one commit, and return their number.
+    def holds(self, name: str, data: bytes) -> bool:
+        blob = hashlib.sha1(b"blob %d\0%b" % (len(data), data), usedforsecurity=False).hexdigest()
+        return (self._known or {}).get(name) == blob
 
-        If another job pushed in the meantime, its commit is kept and the push is retried on top of it.
+    def add(self, files: Mapping[str, bytes]) -> int:
+        """Push the files that the branch lacks as one commit, and return their number."""
+        blobs = dict(zip(files, self._git.write_blobs(files.values()), strict=True))
+        return self._push("Add", lambda known: {name: blob for name, blob in blobs.items() if name not in known})
+
+    def change(self, files: Mapping[str, bytes | None]) -> None:
+        """Replace and delete files in one commit. The earlier commits still have them."""
+        written = {name: data for name, data in files.items() if data is not None}
+        blobs = dict.fromkeys(files, "") | dict(zip(written, self._git.write_blobs(written.values()), strict=True))
+        self._push("Change", lambda known: {name: blob for name, blob in blobs.items() if known.get(name, "") != blob})
+
+    def _push(self, verb: str, find_changes: Callable[[Mapping[str, str]], Mapping[str, str]]) -> int:
+        """Commit and push changed blobs, and return their number. If another job pushed first, try again on top of its commit.
+
+        Every lost attempt means that another job has finished, so the attempts need no limit.
         """
-        written = dict(zip(files, self._git.write_blobs(files.values()), strict=True))
-        error = ""
-        for attempt in range(_MAX_PUSH_ATTEMPTS):
-            known = self._refresh()
-            missing = {name: blob for name, blob in written.items() if name not in known}
-            if not missing:
-                return 0
-            parent = self._tip
-            error = self._git.try_run("push", "--quiet", "there", f"{self._commit(missing, parent)}:refs/heads/{self._branch}")
-            if not error:
-                self._known = None
-                return len(missing)
-            if self._remote_tip() == parent and "lock" not in error:
+        locked = 0
+        for attempt in itertools.count(1):
+            if not (changes := find_changes(known := self._refresh())):
+                break
+            commit = self._commit(changes, f"{verb} {format_count(len(changes), 'history file')}")
+            if not (error := self._git.try_run("push", "--quiet", "there", f"{commit}:refs/heads/{self._branch}")):
+                self._git.run("update-ref", _LOCAL_REF, commit)
+                self._tip, self._known = commit, {name: blob for name, blob in {**known, **changes}.items() if blob}
+                break
+            locked = locked + 1 if self._remote_tip() == self._tip else 0
+            if locked > (_MAX_LOCKED_PUSHES if "lock" in error else 0):
                 raise self._git.problem("pushed to", error)
-            time.sleep(secrets.randbelow(50 * (attempt + 1)) / 1000)
-        raise self._git.problem(f"pushed to, because other jobs pushed first {_MAX_PUSH_ATTEMPTS} times", error)
+            if attempt % 10 == 0:
+                logger.info(f"other jobs have pushed to {self.where} first {attempt} times; trying again")
+            time.sleep(secrets.randbelow(min(50 * attempt, _LONGEST_PAUSE_MS)) / 1000)
+        return len(changes)
+
+    def earlier_versions(self) -> Iterator[tuple[str, bytes]]:
+        """Yield the contents that commits have replaced or deleted, newest first, except by a repair or a prune."""
+        self._refresh()
+        if self._tip is None:
+            return
+        self._fetch(self._git, "there", _ALL_COMMITS, "--filter=blob:none")
+        log = ("log", "--raw", "--no-abbrev", "--no-renames", "--diff-filter=MD", "--format=%ae", _LOCAL_REF)
+        author, versions = "", []
+        for line in filter(None, self._git.run(*log).decode("utf-8", "replace").splitlines()):
+            if not line.startswith(":"):
+                author = line
+            elif author != AUTHOR_EMAIL and is_safe_name(name := line.partition("\t")[2]):
+                versions.append((name, line.split()[2]))
+        git = self._repository_with({blob for _, blob in versions}, depth=_ALL_COMMITS)
+        yield from ((name, git.read_blobs([blob])[blob]) for name, blob in versions)
 
     def _refresh(self) -> dict[str, str]:
         """Fetch the branch's file names if the branch has moved, and return the blob id of each history file by name."""
         tip = self._remote_tip()
         if self._known is None or tip != self._tip:
-            tip = tip and self._fetch(self._git, "there", "--filter=blob:none")
+            tip = tip and self._fetch(self._git, "there", "--depth=1", "--filter=blob:none")
             self._known = self._list_fetched_files() if tip else {}
             self._tip = tip
         return self._known
@@ -137,7 +177,7 @@ class GitBranchStore:
         lines = self._git.run("ls-remote", "--heads", "there", f"refs/heads/{self._branch}", action="reached").decode().split()
         return lines[0] if lines else None
 
-    def _repository_with(self, blobs: set[str]) -> BareRepository:
+    def _repository_with(self, blobs: set[str], depth: str = "--depth=1") -> BareRepository:
         """Fetch the blobs that are not local yet, and return the repository that has them.
 
         A server without filters has already sent every blob with the names. If a server has filters but rejects requests for
@@ -149,13 +189,12 @@ class GitBranchStore:
                 return self._git
             self._contents = BareRepository(self._scratch / "contents", where=self.where)
         if blobs - self._contents.object_sizes().keys():
-            self._fetch(self._contents, self.url)
+            self._fetch(self._contents, self.url, depth)
         return self._contents
 
     def _fetch(self, git: BareRepository, url: str, *options: str) -> str:
         """Fetch the tip of the history branch into a local repository, and return its commit id."""
-        wanted = f"+refs/heads/{self._branch}:{_LOCAL_REF}"
-        git.run("fetch", "--quiet", "--no-tags", "--depth=1", *options, url, wanted, action="read")
+        git.run("fetch", "--quiet", "--no-tags", *options, url, f"+refs/heads/{self._branch}:{_LOCAL_REF}", action="read")
         return git.run_for_text("rev-parse", _LOCAL_REF)
 
     def _list_fetched_files(self) -> dict[str, str]:
@@ -167,18 +206,21 @@ class GitBranchStore:
             mode, _, blob = entry.split()
             if mode == "100644" and (is_safe_name(name) or name == _MARKER):
                 found[name] = blob
-        if found.pop(_MARKER, "") != self._readme:
+        if found.pop(_MARKER, "") != self._readme and not any(map(is_bundle, found)) and not any(map(parse_record_name, found)):
             raise HistoryProblem(
                 f"the git branch {self.where} already exists, but does not contain a meshkit-chaos history",
                 hint=f"choose a branch that does not exist yet, such as #{DEFAULT_BRANCH}",
             )
         return found
 
-    def _commit(self, files: Mapping[str, str], parent: str | None) -> str:
-        """Create a commit that adds these blobs to ``parent``, and return its id. The parent's blobs need not be local."""
-        self._git.run("read-tree", *([parent] if parent else ["--empty"]))
-        lines = "".join(f"100644 {blob}\t{name}\n" for name, blob in sorted({**files, _MARKER: self._readme}.items()))
-        self._git.run("update-index", "--add", "--index-info", data=lines.encode())
+    def _commit(self, files: Mapping[str, str], message: str) -> str:
+        """Create a commit on top of the tip, whose blobs need not be local, and return its id. An empty blob id deletes."""
+        self._git.run("read-tree", self._tip or "--empty")
+        entries = (
+            (f"100644 {blob}" if blob else f"0 {'0' * 40}", name) for name, blob in {**files, _MARKER: self._readme}.items()
+        )
+        self._git.run(
+            "update-index", "--add", "--index-info", data="".join(f"{one}\t{name}\n" for one, name in entries).encode()
+        )
         tree = self._git.run_for_text("write-tree", "--missing-ok")
-        message = f"Add {len(files)} history file{'' if len(files) == 1 else 's'}"
-        return self._git.run_for_text("commit-tree", tree, *(["-p", parent] if parent else []), "-m", message)
+        return self._git.run_for_text("commit-tree", tree, *(["-p", self._tip] if self._tip else []), "-m", message)

@@ -98,14 +98,6 @@ def bundle_of(connection: Connection, invocation: str) -> str | None:
     ).scalar()
 
 
-def was_pruned(connection: Connection, invocation: str) -> bool:
-    """Return whether the index records that an invocation was deleted by pruning."""
-    return (
-        portable_sql_execution.execute(connection, "SELECT at FROM pruned WHERE invocation = :name", name=invocation).scalar()
-        is not None
-    )
-
-
 def put_invocation(
     connection: Connection,
     invocation: PastInvocation,
@@ -189,27 +181,7 @@ def delete_invocation(connection: Connection, invocation: str) -> None:
     batch_writes.delete(connection, tables, invocation=invocation)
 
 
-def delete_orphaned_rows(connection: Connection) -> None:
-    """Delete the rows in optional tables whose invocation was pruned by an older version that does not know them."""
-    for table in _DEPENDENT_TABLES:
-        if optional_table_creation.is_writable(connection, table):
-            gone = table.c.invocation.not_in(sa.select(t.invocations.c.invocation))
-            connection.execute(sa.delete(table).where(gone))
-
-
 _DEPENDENT_TABLES: Final = (t.former_names, t.strikes, t.contexts, t.run_details)
-
-
-def prune(connection: Connection, invocation: str, *, at: int, failures: Sequence[PastScenario] = ()) -> None:
-    """Delete an invocation and record it as pruned, so that a pull does not restore it. Its failures are kept."""
-    delete_invocation(connection, invocation)
-    if was_pruned(connection, invocation):
-        return
-    connection.execute(sa.insert(t.pruned), [{"invocation": invocation, "at": at}])
-    if optional_table_creation.is_writable(connection, t.pruned_failures):
-        _delete_rows(connection, t.pruned_failures, invocation)
-        kept = [{"invocation": invocation, "failures": encode(failures).decode()}] if failures else []
-        portable_sql_execution.insert(connection, t.pruned_failures, kept)
 
 
 def unprune(connection: Connection, invocation: str) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, Protocol
 
 from meshkit_chaos.history import portable_sql_execution, schema_compatibility_checks
-from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultOutline, ResultQuery
+from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, delivery_from_row
 from meshkit_chaos.history.portable_sql_execution import AnyConnection
 from meshkit_chaos.history.result_queries import batches, load_full_results, select_invocation_rows, select_result_rows
@@ -77,18 +77,11 @@ class IndexReader(HistoryReader):
             found = [one for encoded in kept for one in convert(json.loads(encoded), tuple[PastScenario, ...])]
         return tuple(sorted(found, key=lambda one: (one.at, one.invocation), reverse=True))
 
-    def outlines(self) -> tuple[ResultOutline, ...]:
-        """Return every scenario result, newest first, with only the fields that are needed to decide what to prune."""
-        query = """SELECT invocation, scenario, environment_class, verdict, invalidated FROM results
-            ORDER BY at DESC, invocation DESC, position"""
+    def invocations_with_binary(self, digest: str) -> list[str]:
+        """Return the ids of the invocations that deployed a binary."""
+        query = "SELECT DISTINCT results.invocation FROM results JOIN runs USING (result) WHERE binaries LIKE :digest"
         with self._database.reading() as connection:
-            rows = portable_sql_execution.fetch_tuples(connection, query)
-            return tuple(
-                ResultOutline(
-                    invocation=name, scenario=scenario, environment_class=where, verdict=verdict, counts=not invalidated
-                )
-                for name, scenario, where, verdict, invalidated in rows
-            )
+            return portable_sql_execution.fetch_column(connection, query, digest=f'%"{digest}"%')
 
     def results_without_runs(self, invocation: str) -> tuple[PastScenario, ...]:
         """Return an invocation's scenario results in planned order, without their runs. Empty for an unknown invocation."""
@@ -118,7 +111,7 @@ class IndexReader(HistoryReader):
             return dict(portable_sql_execution.fetch_tuples(connection, "SELECT invocation, bundle FROM invocations"))
 
     def pruned_invocations(self) -> frozenset[str]:
-        """Return the ids of the invocations that were pruned, and that a pull must not bring back."""
+        """Return the invocations that an earlier release deleted with their results. A pull must not bring them back."""
         with self._database.reading() as connection:
             return frozenset(portable_sql_execution.fetch_column(connection, "SELECT invocation FROM pruned"))
 

@@ -180,7 +180,7 @@ pruned_failures: Final = Table(
     Column("invocation", Text, primary_key=True),
     Column("failures", Text, nullable=False),
 )
-"""The failed results of pruned invocations, as JSON."""
+"""The failed results of the invocations that an earlier release pruned, as JSON."""
 
 leases: Final = Table(
     "leases",

@@ -20,7 +20,7 @@ from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence_file_classification import digest
 from meshkit_chaos.json_codec import decode, encode
 
-_NAME: Final = re.compile(r"deliveries/\d{4}/\d{2}/([0-9a-f]{16})-(\d{4,10})-([0-9a-f]{16})\.json")
+_NAME: Final = re.compile(r"deliveries/\d{4}/\d{2}/(?:\d{2}/)?([0-9a-f]{16})-(\d{4,10})-([0-9a-f]{16})\.json")
 _MAX_BYTES: Final = 32 * 2**20
 """The size limit of a record. A storm of five thousand scenarios takes one or two MiB."""
 _FOREIGN_HINT: Final = "it was not written by meshkit-chaos"
@@ -71,9 +71,18 @@ def is_delivery(name: str) -> bool:
 def encode_delivery(delivery: DeliveryRecord) -> tuple[str, bytes]:
     """Return the file name and bytes of a notification delivery record. The same state always gives the same file."""
     data = encode(delivery)
-    year, month = format_iso(delivery.at)[:7].split("-")
+    folder = format_iso(delivery.at)[: 10 if delivery.occasion == "summary" else 7].replace("-", "/")
     name = f"{_short_digest(delivery.key)}-{delivery.revision:04d}-{digest(data)[:16]}.json"
-    return f"deliveries/{year}/{month}/{name}", data
+    return f"deliveries/{folder}/{name}", data
+
+
+def is_summary_before(name: str, at: int) -> bool:
+    """Return whether a file records a summary from a day before that of ``at`` (ns). No later night needs such a record.
+
+    Only summaries have a directory for their day.
+    """
+    folder = name.split("/")[1:-1]
+    return len(folder) == 3 and is_delivery(name) and "-".join(folder) < format_iso(at)[:10]
 
 
 def read_delivery(name: str, data: bytes) -> DeliveryRecord:
@@ -84,7 +93,7 @@ def read_delivery(name: str, data: bytes) -> DeliveryRecord:
     if found is None or digest(data)[:16] != found[3]:
         raise HistoryProblem(
             f"the delivery record {name[:200]!r} was altered: its digest differs",
-            hint="delete this file from the remote or artifact store that it came from",
+            hint="run `meshkit-chaos history repair`",
         )
     try:
         delivery = decode(data, DeliveryRecord)
@@ -98,7 +107,7 @@ def read_delivery(name: str, data: bytes) -> DeliveryRecord:
     if _short_digest(delivery.key) != found[1] or delivery.revision != int(found[2]):
         raise HistoryProblem(
             f"the content of the delivery record {name} does not match its name",
-            hint="delete this file from the remote or artifact store that it came from",
+            hint="run `meshkit-chaos history repair`",
         )
     if (
         any(abs(number) >= 2**63 for number in numbers)

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final, ParamSpec, TypeVar
 
@@ -17,12 +18,29 @@ from meshkit_chaos.errors import HistoryProblem
 WAIT_VARIABLE: Final = "MESHKIT_CHAOS_HISTORY_WAIT"
 _FIRST_PAUSE_S: Final = 0.5
 _LONGEST_PAUSE_S: Final = 10.0
+_SLOW_FAILURE_NS: Final = 15 * 10**9
+_silent: Final[dict[str, tuple[int, HistoryAway]]] = {}
+"""The servers that did not answer, with the time at which to try them again."""
 Params = ParamSpec("Params")
 Value = TypeVar("Value")
 
 
 class HistoryAway(HistoryProblem):
     """A temporary failure to reach the history, unlike an authentication or permission error."""
+
+
+@contextmanager
+def one_timeout(where: str, clock: Clock = SystemClock()) -> Iterator[None]:  # noqa: B008  # the clock has no state
+    """Make requests to a server fail at once after one has timed out, for as long again as that one took."""
+    started = clock.monotonic_ns()
+    if where in _silent and started < _silent[where][0]:
+        raise _silent[where][1].with_traceback(None)
+    try:
+        yield
+    except HistoryAway as problem:
+        if (took := clock.monotonic_ns() - started) >= _SLOW_FAILURE_NS:
+            _silent[where] = started + 2 * took, problem
+        raise
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

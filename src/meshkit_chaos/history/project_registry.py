@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from meshkit_chaos.history.database import Database
 
 AREAS_DIRECTORY: Final = "projects"
-_ENTRY: Final = re.compile(rf"{AREAS_DIRECTORY}/\d{{6}}\.json")
+ENTRY_NAME: Final = re.compile(rf"{AREAS_DIRECTORY}/\d{{6}}\.json")
 _StoreT = TypeVar("_StoreT", bound=FileStore)
 
 
@@ -41,7 +41,7 @@ def projects_in_index(connection: portable_sql_execution.AnyConnection) -> list[
     if not schema_compatibility_checks.is_readable(connection, "projects"):
         return []
     return [
-        _decode_project(text.encode())
+        decode_project(text.encode())
         for text in portable_sql_execution.fetch_column(connection, "SELECT project FROM projects ORDER BY position")
     ]
 
@@ -72,8 +72,8 @@ def register_in_index(database: Database, project: Project) -> list[Project]:
 
 def projects_in_remote(remote: FileStore) -> list[Project]:
     """Return the projects that are registered in a remote, in order of registration."""
-    entries = read_files(remote, sorted(filter(_ENTRY.fullmatch, remote.names())))
-    return [_decode_project(require_content(content)) for _, content in entries]
+    entries = read_files(remote, sorted(filter(ENTRY_NAME.fullmatch, remote.names())))
+    return [decode_project(require_content(content)) for _, content in entries]
 
 
 def register_in_remote(remote: FileStore, project: Project) -> list[Project]:
@@ -173,12 +173,12 @@ def existing_area(project: Project, registered: Sequence[Project], *, where: str
     )
 
 
-def _decode_project(data: bytes) -> Project:
+def decode_project(data: bytes) -> Project:
     """Decode and validate one entry of the project registry. Raises HistoryProblem."""
     try:
         entry = decode(data, Project)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise HistoryProblem(f"the list of projects is damaged: {error}", hint="restore it from a backup") from error
+        raise HistoryProblem(f"the list of projects is damaged: {error}", hint="run `meshkit-chaos history repair`") from error
     if not re.fullmatch(r"[a-z0-9_]{0,40}", entry.area):
         raise HistoryProblem(
             f"the history's list of projects contains the invalid storage area name {entry.area[:80]!r}",
@@ -215,18 +215,20 @@ class RemoteArea(Generic[_StoreT]):
         """Store the files that do not exist yet in this project's directory, and return how many were added."""
         return self._store.add({self._prefix + name: data for name, data in files.items()})
 
+    def change(self, files: Mapping[str, bytes | None]) -> None:
+        self._store.change({self._prefix + name: data for name, data in files.items()})
+
+    def holds(self, name: str, data: bytes) -> bool:
+        return self._store.holds(self._prefix + name, data)
+
     def _strip_prefix(self, names: frozenset[str]) -> frozenset[str]:
         """Keep the file names that are inside this project's directory of the shared store, with that prefix removed."""
         return frozenset(name.removeprefix(self._prefix) for name in names if name.startswith(self._prefix))
 
 
 class StoreArea(RemoteArea[Store]):
-    """A view of one project's files in a history's own artifact store, which also supports removing files."""
+    """A view of one project's files in a history's own artifact store."""
 
     def names(self, below: str = "") -> frozenset[str]:
         """Return the names of this project's stored files, or only of those in the subdirectory ``below``."""
         return self._strip_prefix(self._store.names((self._prefix + below).rstrip("/")))
-
-    def remove(self, name: str) -> None:
-        """Delete one of this project's files from the shared store."""
-        self._store.remove(self._prefix + name)

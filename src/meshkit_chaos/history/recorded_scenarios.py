@@ -6,12 +6,8 @@ import re
 from typing import Final
 
 from meshkit_chaos.campaign.invocation_event_log import InvocationStarted
-from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import RecordedScenarios
-from meshkit_chaos.history.evidence_archives import unpack_bundle
-from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG
-from meshkit_chaos.history.file_store import Store
-from meshkit_chaos.history.index_reader import IndexReader
+from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG, Evidence
 from meshkit_chaos.json_codec import decode
 from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.run_journal.append_only_file_io import parse_lines
@@ -20,18 +16,8 @@ from meshkit_chaos.run_journal.events import RunStarted, VersionsIdentified
 _JOURNAL: Final = re.compile(r"runs/[^/]+/[^/]+/journal\.jsonl")
 
 
-def load_recorded_scenarios(index: IndexReader, store: Store, invocation: str) -> RecordedScenarios | None:
-    """Read the scenario and environment definitions that a past invocation ran, from its evidence archive.
-
-    Returns None if the archive is missing or altered.
-    """
-    name = index.bundle_of(invocation)
-    if name is None:
-        return None
-    try:
-        evidence = unpack_bundle(name, store.read(name))
-    except HistoryProblem:
-        return None
+def read_recorded_scenarios(evidence: Evidence) -> RecordedScenarios:
+    """Read the scenario and environment definitions that an invocation ran."""
     log = evidence.get(INVOCATION_LOG, b"").partition(b"\n")[0]
     started = decode(log, InvocationStarted) if log else None
     plans, versions = {}, dict[str, VersionsIdentified]()

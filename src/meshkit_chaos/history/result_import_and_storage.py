@@ -1,50 +1,40 @@
 """The ``History`` class: an index database, a file store, and the operations that add to both.
 
-The index is derived from the stored bundles and marks, so it can be rebuilt. Raises HistoryProblem for evidence that
-contradicts what is known of the same invocation, or that a secret leaked into. A bundle is stored before the index refers to
-it, and each invocation is indexed in one transaction.
+The index is derived from the stored files, so it can be rebuilt. A bundle and its record are stored before the index refers to
+them, and each invocation is indexed in one transaction.
 """
 
 from __future__ import annotations
 
-import tempfile
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 from sqlalchemy.engine import Connection
 
+from meshkit_chaos.campaign.invocation_event_log import InvocationStarted, read_invocation_log
 from meshkit_chaos.clock import Clock, ulid
-from meshkit_chaos.errors import HistoryProblem, JournalDamaged, UsageError
+from meshkit_chaos.errors import JournalDamaged, UsageError
 from meshkit_chaos.history import index_locks_and_writes
+from meshkit_chaos.history.bundle_evaluation import DocumentRenderer, EvaluatedBundle, evaluate_evidence, no_documents
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.evidence_archives import collect_evidence, is_ulid, pack_bundle, unpack_bundle, write_evidence
-from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG, Evidence, digest, is_continuation
-from meshkit_chaos.history.file_store import Store, blob_name
+from meshkit_chaos.history.evidence_archives import collect_evidence, month_of, pack_bundle
+from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG, Evidence, digest
+from meshkit_chaos.history.file_store import Store, blob_name, blob_path, read_files, require_content
 from meshkit_chaos.history.index_reader import IndexReader
-from meshkit_chaos.history.member_log_archives import collect_logs, pack_logs, unpack_logs
+from meshkit_chaos.history.invocation_records import InvocationRecord, decode_record, encode_record, record_name
+from meshkit_chaos.history.member_log_archives import collect_logs, pack_logs
 from meshkit_chaos.history.notification_delivery_files import encode_delivery, latest_by_key, read_delivery
 from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA
 from meshkit_chaos.history.run_invalidations import Mark, encode_mark, read_mark
-from meshkit_chaos.json_codec import to_plain_data
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.history.stored_files import StoredFiles, find_damage, store_intact
 
-if TYPE_CHECKING:
-    from meshkit_chaos.campaign.result_loader import Results
-
-ImportStatus = Literal["new", "grew", "known", "older", "pruned"]
-DocumentRenderer = Callable[["Results"], Mapping[str, bytes]]
+ImportStatus = Literal["new", "grew", "known", "older"]
 TransactionHook = Callable[[Connection, PastInvocation, tuple[PastScenario, ...], ImportStatus], None]
 """A callback for additional writes in an import's transaction, so that both are committed or neither."""
-
-
-def no_documents(results: Results) -> Mapping[str, bytes]:
-    """Return no files. This is the default report renderer, with which an import stores only the raw evidence."""
-    del results
-    return {}
 
 
 def no_transaction_hook(*_: object) -> None:
@@ -53,27 +43,15 @@ def no_transaction_hook(*_: object) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ImportOutcome:
-    """The outcome of importing one invocation's results into the run history.
+    """The outcome of importing one invocation. With ``grew`` it replaced another copy, and with ``older`` that copy stays.
 
-    Status ``older``: the history has a more complete copy. Status ``pruned``: it was pruned, and is not imported again.
-    ``bundle`` is the file name of its evidence archive.
+    ``problem`` describes damage, or a conflict with another copy. The results are stored even so, and close their build's gate.
     """
 
     invocation: str
     status: ImportStatus
     bundle: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class EvaluatedBundle:
-    """An invocation's evidence archive (its name, bytes and files), with the results and reports computed from it."""
-
-    bundle: str
-    data: bytes
-    evidence: Evidence
-    invocation: PastInvocation
-    scenarios: tuple[PastScenario, ...]
-    documents: Mapping[str, bytes]
+    problem: str = ""
 
 
 class History(IndexReader):
@@ -102,79 +80,80 @@ class History(IndexReader):
     def add(
         self, out: Path, *, documents: DocumentRenderer = no_documents, hook: TransactionHook = no_transaction_hook
     ) -> ImportOutcome:
-        """Import the results in a directory.
+        """Import the results in a directory, and replace any damaged files of theirs.
 
-        Importing twice has no effect, and an invocation that has grown replaces its earlier state. ``hook`` is called only for
-        new evidence. Raises JournalDamaged if the directory holds no invocation, and HistoryProblem for contradictory evidence
-        or a leaked secret.
+        Importing twice has no effect. ``hook`` is called only if the index changes. Raises JournalDamaged if the directory
+        holds no invocation, and HistoryProblem for a leaked secret.
         """
         evidence = collect_evidence(out)
         if INVOCATION_LOG not in evidence:
             raise JournalDamaged(f"{out} contains no {INVOCATION_LOG}", hint="pass the directory that you used as --out")
-        added = self.database.retry(self._import_bundle, evaluate_evidence(evidence, documents), manual=True, hook=hook)
+        added = self.database.retry(self._find_stored_copy, out, evidence)
+        added = added or self.database.retry(self._import, evaluate_evidence(evidence, documents, out=out), hook)
         logs = collect_logs(out, evidence)
         if logs.files and added.status != "older":
-            self.store.add(dict([pack_logs(added.bundle, logs)]))
+            store_intact(self.store, dict([pack_logs(added.bundle, logs)]))
         return added
 
-    def add_logs(self, name: str, data: bytes) -> None:
-        """Store an archive of member logs that was pulled from a remote. Raises HistoryProblem if it was altered."""
-        unpack_logs(name, data)
-        self.store.add({name: data})
+    def _find_stored_copy(self, out: Path, evidence: Evidence) -> ImportOutcome | None:
+        """Recognise results that are stored whole, without the cost of evaluating them."""
+        started = read_invocation_log(out)[0]
+        assert isinstance(started, InvocationStarted)
+        if (known := self.invocation(started.invocation)) is None:
+            return None
+        bundle, _ = pack_bundle(evidence, invocation=started.invocation, wall_ns=known[0].at)
+        record, reports = record_name(bundle, *known), (blob_path(row["digest"]) for row in self.documents(started.invocation))
+        files = dict(read_files(self.store, [bundle, record, *reports]))
+        if bundle != self.bundle_of(started.invocation) or any(find_damage(*file) for file in files.items()):
+            return None
+        is_whole = not decode_record(record, require_content(files[record])).damage
+        return ImportOutcome(invocation=started.invocation, status="known", bundle=bundle) if is_whole else None
 
-    def add_bundle(self, name: str, data: bytes, *, documents: DocumentRenderer = no_documents) -> ImportOutcome:
-        """Import an invocation's evidence archive that was pulled from a remote history.
+    def _import(self, evaluated: EvaluatedBundle, hook: TransactionHook) -> ImportOutcome:
+        record, name = evaluated.record, evaluated.invocation.invocation
+        reports = {blob_name(data): data for data in evaluated.documents.values()}
+        store_intact(self.store, {record.name: encode_record(record), record.bundle: evaluated.data, **reports})
+        with self.database.writing() as connection:
+            index_locks_and_writes.lock_invocation(connection, name)
+            index_locks_and_writes.unprune(connection, name)
+            other = index_locks_and_writes.bundle_of(connection, name)
+            if (status := self._compare_copies(record, other)) in ("new", "grew"):
+                index_record(connection, record, evaluated.documents)
+                hook(connection, record.invocation, record.scenarios, status)
+        if status in ("new", "grew"):
+            self.store.add(reports)  # a prune may have removed them before they were indexed
+        problem = record.damage
+        if not problem and other not in (None, record.bundle):
+            problem = StoredFiles.list_results(self.store, month_of(record.bundle)).find_conflict(record.bundle, other)
+        return ImportOutcome(invocation=name, status=status, bundle=record.bundle, problem=problem)
 
-        No notifications are queued, because the first import has done that.
-        """
-        return self.database.retry(
-            self._import_bundle, read_bundle(name, data, documents), manual=False, hook=no_transaction_hook
-        )
+    def add_records(self, records: Sequence[InvocationRecord]) -> list[str]:
+        """Store and index records from a remote, and return the invocations that changed. No notifications are queued."""
+        store_intact(self.store, {one.name: encode_record(one) for one in records})
+        changed = []
+        with self.database.writing() as connection:
+            for record in sorted(records, key=lambda one: one.bundle):  # all writers take the locks in one order
+                index_locks_and_writes.lock_invocation(connection, name := record.invocation.invocation)
+                if self._compare_copies(record, index_locks_and_writes.bundle_of(connection, name)) in ("new", "grew"):
+                    index_record(connection, record)
+                    changed.append(name)
+        return changed
 
-    def _import_bundle(self, evaluated: EvaluatedBundle, *, manual: bool, hook: TransactionHook) -> ImportOutcome:
-        """Store an invocation's evidence archive, and index its results if it is new or has grown.
-
-        Only a ``manual`` import brings back a pruned invocation.
-        """
-        with self.database.reading(snapshot=False) as connection:
-            status = self._classify_import(connection, evaluated, manual=manual)
-        if status == "pruned":
-            return ImportOutcome(invocation=evaluated.invocation.invocation, status=status, bundle=evaluated.bundle)
-        files = {evaluated.bundle: evaluated.data, **{blob_name(data): data for data in evaluated.documents.values()}}
-        self.store.add(files)
+    def add_bundle(self, evaluated: EvaluatedBundle) -> None:
+        """Store a bundle from a remote, whose record is stored. If the index has that copy, it gets this new evaluation."""
+        reports = {blob_name(data): data for data in evaluated.documents.values()}
+        store_intact(self.store, {evaluated.bundle: evaluated.data, **reports})
         with self.database.writing() as connection:
             index_locks_and_writes.lock_invocation(connection, evaluated.invocation.invocation)
-            status = self._classify_import(connection, evaluated, manual=manual)
-            if manual:
-                index_locks_and_writes.unprune(connection, evaluated.invocation.invocation)
-            if status in ("new", "grew"):
-                index_bundle(connection, evaluated)
-                hook(connection, evaluated.invocation, evaluated.scenarios, status)
-        if status in ("new", "grew"):
-            self.store.add(files)  # a prune may have removed them before they were indexed
-        return ImportOutcome(invocation=evaluated.invocation.invocation, status=status, bundle=evaluated.bundle)
+            if index_locks_and_writes.bundle_of(connection, evaluated.invocation.invocation) == evaluated.bundle:
+                index_record(connection, evaluated.record, evaluated.documents)
 
-    def _classify_import(self, connection: Connection, evaluated: EvaluatedBundle, *, manual: bool) -> ImportStatus:
-        """Determine whether an evidence archive is new, known, pruned, or a later or earlier copy of an indexed invocation.
-
-        Raises HistoryProblem if it contradicts the indexed archive.
-        """
-        name = evaluated.invocation.invocation
-        known = index_locks_and_writes.bundle_of(connection, name)
-        if known == evaluated.bundle:
-            return "known"
-        if known is None:
-            return "pruned" if not manual and index_locks_and_writes.was_pruned(connection, name) else "new"
-        earlier = unpack_bundle(known, self.store.read(known))
-        if is_continuation(earlier, evaluated.evidence):
-            return "grew"
-        if is_continuation(evaluated.evidence, earlier):
-            return "older"
-        raise HistoryProblem(
-            f"invocation {name} differs from the copy that is already in the history: "
-            f"{_describe_difference(earlier, evaluated.evidence)}",
-            hint="results can only be appended to, so one of the two copies was altered; find out which before you use either",
-        )
+    def _compare_copies(self, record: InvocationRecord, indexed: str | None) -> ImportStatus:
+        """Return how a record relates to the bundle that the index has of the same invocation."""
+        if indexed is None or indexed == record.bundle:
+            return "known" if indexed else "new"
+        other = StoredFiles.list_results(self.store, month_of(indexed)).load_record(indexed)
+        return "grew" if other is None or record.rank > other.rank else "older"
 
     def mark(self, run: str, *, counts: bool, reason: str, by: str) -> Mark:
         """Mark a run as invalid, or as valid again if ``counts`` is true.
@@ -201,7 +180,7 @@ class History(IndexReader):
         Raises HistoryProblem if it was altered.
         """
         mark = read_mark(name, data)
-        self.store.add({name: data})
+        store_intact(self.store, {name: data})
         with self.database.writing() as connection:
             return index_locks_and_writes.put_mark(connection, mark)
 
@@ -229,101 +208,9 @@ class History(IndexReader):
         return frozenset(files)
 
 
-def evaluate_evidence(evidence: Evidence, documents: DocumentRenderer = no_documents) -> EvaluatedBundle:
-    """Compute an invocation's results from its log, journals and samples, and pack those files into an archive.
-
-    Raises JournalDamaged or HistoryProblem.
-    """
-    from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins  # noqa: PLC0415  # readers need no evaluator
-    from meshkit_chaos.history.result_to_stored_values import to_history_values  # noqa: PLC0415  # as above
-
-    with tempfile.TemporaryDirectory(prefix="meshkit-chaos-") as folder:
-        write_evidence(evidence, Path(folder))
-        results = read_results(Path(folder))
-        require_fault_plugins(results.records)
-        _reject_leaked_secrets(results)
-        invocation, scenarios = to_history_values(results)
-        made = documents(results)
-    _validate_results(invocation, scenarios)
-    bundle, data = pack_bundle(evidence, invocation=invocation.invocation, wall_ns=invocation.at)
-    return EvaluatedBundle(
-        bundle=bundle, data=data, evidence=evidence, invocation=invocation, scenarios=scenarios, documents=made
-    )
-
-
-def read_bundle(name: str, data: bytes, documents: DocumentRenderer = no_documents) -> EvaluatedBundle:
-    """Unpack an invocation's evidence archive and compute its results, checking that it matches its file name.
-
-    Raises JournalDamaged or HistoryProblem.
-    """
-    evidence = unpack_bundle(name, data)
-    if INVOCATION_LOG not in evidence:
-        raise HistoryProblem(
-            f"the bundle {name} contains no {INVOCATION_LOG}",
-            hint="delete this file from the remote or artifact store that it came from",
-        )
-    evaluated = evaluate_evidence(evidence, documents)
-    if evaluated.bundle != name:
-        raise HistoryProblem(f"the bundle {name} contains a different invocation; its name should be {evaluated.bundle}")
-    return evaluated
-
-
-def index_bundle(connection: Connection, evaluated: EvaluatedBundle) -> None:
-    """Write the invocation, results and list of report files of an evaluated evidence archive into the index database."""
-    documents = {name: (digest(data), len(data)) for name, data in evaluated.documents.items()}
+def index_record(connection: Connection, record: InvocationRecord, documents: Mapping[str, bytes] | None = None) -> None:
+    """Write a record's results, and the list of its reports, into the index."""
+    reports = {name: (digest(data), len(data)) for name, data in (documents or {}).items()}
     index_locks_and_writes.put_invocation(
-        connection, evaluated.invocation, evaluated.scenarios, bundle=evaluated.bundle, documents=documents
+        connection, record.invocation, record.scenarios, bundle=record.bundle, documents=reports
     )
-
-
-def _validate_results(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> None:
-    """Raise HistoryProblem for values that this program cannot have produced, because records are untrusted input."""
-    for name in (invocation.invocation, *(run.run for one in scenarios for run in one.runs)):
-        if not is_ulid(name):
-            raise HistoryProblem(f"{name[:80]!r} is not a valid ULID", hint=_FOREIGN_HINT)
-    if not 0 <= invocation.at < _MAX_TIME_NS:
-        raise HistoryProblem(f"the invocation has an impossible start time: {invocation.at} ns", hint=_FOREIGN_HINT)
-    if len({one.scenario for one in scenarios}) < len(scenarios):
-        raise HistoryProblem("a scenario is listed twice", hint=_FOREIGN_HINT)
-    for leaf in _leaves([to_plain_data(invocation), to_plain_data(scenarios)]):
-        if isinstance(leaf, int) and abs(leaf) >= 2**63:
-            raise HistoryProblem(f"the results contain a number that does not fit in 63 bits: {leaf:.3e}", hint=_FOREIGN_HINT)
-        if isinstance(leaf, str) and "\0" in leaf:
-            raise HistoryProblem(f"the results contain a string with a NUL character: {leaf[:80]!r}", hint=_FOREIGN_HINT)
-
-
-_FOREIGN_HINT: Final = "these results were not written by meshkit-chaos"
-_MAX_TIME_NS: Final = 253_402_300_800 * 10**9
-"""The year 10000, because bundle names have four digits for the year."""
-
-
-def _leaves(value: object) -> Iterator[object]:
-    """Yield every key and scalar value in nested dicts, lists and tuples."""
-    if isinstance(value, dict):
-        yield from value
-        value = list(value.values())
-    if isinstance(value, list | tuple):
-        for inner in value:
-            yield from _leaves(inner)
-    else:
-        yield value
-
-
-def _reject_leaked_secrets(results: Results) -> None:
-    """Raise HistoryProblem if a secret leaked into a run's journal or samples."""
-    for record in results.records:
-        for _, leaked in record.of(ev.SecretLeaked) if record is not None else ():
-            if leaked.file.partition("/")[0] in ("journal.jsonl", "samples"):
-                raise HistoryProblem(
-                    f"the secret {leaked.secret} leaked into {leaked.file}, so these results are not imported",
-                    hint="rotate the secret, keep it out of metrics and labels, and delete that results directory",
-                )
-
-
-def _describe_difference(earlier: Evidence, later: Evidence) -> str:
-    """Name the first changed, missing and added file between two copies of an invocation's evidence."""
-    missing = sorted(earlier.keys() - later.keys())
-    added = sorted(later.keys() - earlier.keys())
-    changed = sorted(name for name in earlier.keys() & later.keys() if earlier[name] != later[name])
-    parts = [f"{what} {names[0]}" for what, names in (("changed:", changed), ("missing:", missing), ("added:", added)) if names]
-    return ", ".join(parts)

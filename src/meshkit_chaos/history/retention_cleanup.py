@@ -1,77 +1,102 @@
-"""Pruning of a history: removal of the index entries and files that the retention rules no longer keep.
-
-A pruned invocation is not imported again, and its files stay only if another invocation needs them. The index is changed first,
-so an interrupted prune leaves unreferenced files, but never an index that refers to missing ones.
-"""
+"""Retention: dropping old bundles with their logs and reports. Records, results and decisions are kept for ever."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import Final
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
 
 import sqlalchemy as sa
 
 from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history import index_tables as t
-from meshkit_chaos.history.evidence_archives import parse_bundle_name, unpack_bundle
-from meshkit_chaos.history.evidence_file_classification import is_continuation
-from meshkit_chaos.history.gate_decision_file_names import decided_at, decision_names, used_override
-from meshkit_chaos.history.index_reader import load_invocation
+from meshkit_chaos.history.file_store import blob_path
+from meshkit_chaos.history.invocation_records import PASSED, InvocationRecord, encode_record, parse_record_name
 from meshkit_chaos.history.member_log_archives import bundle_of_logs, log_archive_name
-from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, encode_delivery, is_delivery
+from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, is_delivery
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.result_queries import batches
-from meshkit_chaos.history.retention_rules import RetentionDecision, RetentionRules, decide_retention
+from meshkit_chaos.history.stored_files import StoredFiles, dropped_marker, store_intact
 from meshkit_chaos.history.unindexed_files import unindexed_bundles
 from meshkit_chaos.slo import Duration
 
-_BATCH_SIZE: Final = 100
-"""The number of files that are removed per transaction, while writers wait."""
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RetentionRules:
+    """How long bundles and logs are kept. In ``keep_subjects``, an empty value matches any."""
+
+    keep: Duration
+    keep_failing: Duration
+    keep_logs: Duration
+    keep_last: int = 0
+    keep_subjects: Mapping[str, str] = field(default_factory=dict)
 
 
-def plan_prune(history: History, rules: RetentionRules) -> tuple[RetentionDecision, ...]:
-    """Return, for each old invocation, whether it would be pruned or why it is kept."""
-    return decide_retention(history.invocations(), history.outlines(), rules, now=history.clock.wall_ns())
+@dataclass(frozen=True, slots=True)
+class OldBundle:
+    """A bundle beyond its retention period. ``kept`` is the reason to keep it even so, or empty."""
+
+    record: InvocationRecord
+    kept: str
 
 
-def find_expired_logs(history: History, keep: Duration) -> tuple[str, ...]:
-    """Return the names of the log archives of invocations that are older than ``keep``."""
-    oldest = (history.clock.wall_ns() - keep.ns) // 10**6
-    named = ((name, bundle_of_logs(name)) for name in history.store.names())
-    return tuple(sorted(name for name, bundle in named if bundle is not None and bundle.started_ms < oldest))
+def find_old_bundles(files: StoredFiles, rules: RetentionRules, *, now: int) -> Iterator[OldBundle]:
+    """Yield the old bundles, newest first. One that neither its record nor its content explains is left to a repair."""
+    names = {bundle: records[0] for bundle, records in files.records.items()}
+    computed = filter(None, map(files.load_record, sorted(files.bundles - names.keys())))
+    records = {one.bundle: one for one in computed}
+    names |= {bundle: name for bundle, one in records.items() if (name := parse_record_name(one.name))}
+    lengths, newer, old = Counter(one.line for one in names.values()), Counter[str](), dict[str, bool]()
+    for bundle, name in sorted(names.items(), reverse=True):
+        newer[name.line] += 1
+        period = rules.keep if name.outcome == PASSED else max(rules.keep, rules.keep_failing)
+        if bundle in files.bundles and name.at < now - period.ns:
+            # Otherwise clusters that exist for one night would keep everything.
+            old[bundle] = lengths[name.line] > 1 and newer[name.line] <= rules.keep_last
+    records |= {one.bundle: one for one in files.read_records(old)}
+    for bundle, is_last in old.items():
+        if record := records.get(bundle) or files.load_record(bundle):
+            labels = record.invocation.subject.items()
+            reasons = [f"its subject has {key}={value}" for key, value in labels if rules.keep_subjects.get(key) in ("", value)]
+            yield OldBundle(record, next(iter(reasons), f"one of the last {rules.keep_last} runs of its scenarios" * is_last))
 
 
-def find_expired_decisions(history: History, rules: RetentionRules) -> tuple[str, ...]:
-    """Return the file names of old gate decisions. Those that used an override are kept, to count renewals."""
-    oldest = history.clock.wall_ns() - max(rules.keep, rules.keep_failing).ns
-    return tuple(name for name in decision_names(history.store) if not used_override(name) and (decided_at(name) or 0) < oldest)
+def find_old_logs(files: StoredFiles, rules: RetentionRules, *, now: int) -> list[str]:
+    return [name for name in files.names if (bundle := bundle_of_logs(name)) and bundle.at < now - rules.keep_logs.ns]
 
 
-def remove_files(history: History, names: Iterable[str]) -> int:
-    """Remove those of the named files that still exist, and return their number.
+def drop_files(files: StoredFiles, records: Collection[InvocationRecord], others: Iterable[str]) -> int:
+    """Delete these records' bundles with their logs, and other files. Return the number of deleted files.
 
-    The index does not refer to these files, so no writer has to wait.
+    The records and the markers are stored first, so an interruption leaves no bundle missing.
     """
-    existing = history.store.names() & set(names)
-    for name in existing:
-        history.store.remove(name)
-    return len(existing)
+    store_intact(files.store, {one.name: encode_record(one) for one in records})
+    gone = {*others, *(name for one in records for name in (one.bundle, log_archive_name(one.bundle)) if name in files.names)}
+    files.store.change({dropped_marker(one.bundle): b"" for one in records} | dict.fromkeys(gone))
+    return len(gone)
 
 
-def prune_invocations(history: History, expired: Iterable[RetentionDecision]) -> int:
-    """Remove invocations from the index, delete the files that are no longer needed, and return the number of files."""
-    # Each invocation takes one lock, and all PostgreSQL sessions share a lock table of fixed size.
-    for names in batches(sorted({decision.invocation.invocation for decision in expired}), size=100):
-        with history.database.writing() as connection:
-            index_locks_and_writes.lock_marks_shared(connection)
-            for name in names:
-                index_locks_and_writes.lock(connection, name)
-                known = load_invocation(connection, name)
-                failures = [one for one in known[1] if one.verdict == "fail"] if known is not None else []
-                index_locks_and_writes.prune(connection, name, at=history.clock.wall_ns(), failures=failures)
+def drop_reports(history: History) -> int:
+    """Delete the reports of dropped bundles, and those that the index does not list. Return their number."""
+    dropped = StoredFiles.list_results(history.store).dropped
+    listed, bundles = {row["invocation"] for row in history.documents()}, history.bundles()
     with history.database.writing() as connection:
-        index_locks_and_writes.delete_orphaned_rows(connection)
-    return _remove_unused_files(history)
+        for names in batches([name for name in listed if bundles.get(name) in dropped]):
+            connection.execute(sa.delete(t.artifacts).where(t.artifacts.c.invocation.in_(names)))
+    if _is_index_behind(history):
+        return 0
+    removed = 0
+    for names in batches(sorted(history.store.names("sha256") - _list_reports(history)), size=100):
+        with history.database.writing() as connection:  # an import may be about to list the same report
+            index_locks_and_writes.lock_files_exclusive(connection)
+            unused = set(names) - _list_reports(history)
+            history.store.change(dict.fromkeys(unused))
+        removed += len(unused)
+    return removed
+
+
+def _list_reports(history: History) -> frozenset[str]:
+    return frozenset(blob_path(row["digest"]) for row in history.documents())
 
 
 def find_expired_deliveries(history: History, rules: RetentionRules) -> tuple[DeliveryRecord, ...]:
@@ -109,64 +134,11 @@ def remove_deliveries(history: History, old: Iterable[DeliveryRecord]) -> int:
             connection.execute(sa.delete(t.outbox).where(t.outbox.c.key == sa.bindparam("gone")), keys)
     if _is_index_behind(history):
         return 0
-    stored = [name for name in history.store.names() if is_delivery(name)]
-    current = {encode_delivery(one)[0] for one in history.deliveries()}
-    obsolete = [name for name in stored if name not in current]
-    for name in obsolete:
-        history.store.remove(name)
+    obsolete = {name for name in history.store.names("deliveries") if is_delivery(name)} - history.write_deliveries()
+    history.store.change(dict.fromkeys(obsolete))
     return len(obsolete)
 
 
 def _is_index_behind(history: History) -> bool:
     """Return whether the index lacks stored results, as after a restore. A file that it does not know may then be in use."""
-    return bool(unindexed_bundles(history, history.store))
-
-
-def _remove_unused_files(history: History) -> int:
-    """Delete the history's unreferenced reports, and the evidence and log archives that were pruned or superseded.
-
-    Returns the number of files deleted.
-    """
-    bundles = history.bundles()
-    pruned = history.pruned_invocations() - bundles.keys()
-    needed, behind = _referenced_documents(history), _is_index_behind(history)
-    unused = []
-    for name in history.store.names():
-        bundle, logs = parse_bundle_name(name), bundle_of_logs(name)
-        gone = bundle is not None and (
-            bundle.invocation in pruned or _is_superseded(history, name, bundles.get(bundle.invocation, name))
-        )
-        if logs is not None:  # logs of an earlier state are never read
-            gone = logs.invocation in pruned or bundles.get(logs.invocation, logs.name) != logs.name
-        if gone or (name.startswith("sha256/") and name not in needed and not behind):
-            unused.append(name)
-    return sum(
-        _remove_if_unreferenced(history, unused[start : start + _BATCH_SIZE]) for start in range(0, len(unused), _BATCH_SIZE)
-    )
-
-
-def _remove_if_unreferenced(history: History, names: Sequence[str]) -> int:
-    """Remove the files that the index still does not refer to, while writers are locked out. Returns their number."""
-    with history.database.writing() as connection:
-        index_locks_and_writes.lock_files_exclusive(connection)
-        bundles = history.bundles().values()
-        named = {*bundles, *map(log_archive_name, bundles), *_referenced_documents(history)}
-        unused = [name for name in names if name not in named]
-        for name in unused:
-            history.store.remove(name)
-    return len(unused)
-
-
-def _referenced_documents(history: History) -> frozenset[str]:
-    """Return the file names of all stored reports, such as ``verdict.json``, that the history's index refers to."""
-    return frozenset(f"sha256/{row['digest'][:2]}/{row['digest'][2:]}" for row in history.documents())
-
-
-def _is_superseded(history: History, name: str, newest: str) -> bool:
-    """Return whether the indexed evidence archive ``newest`` contains everything in the archive ``name``.
-
-    An archive with a later state is not superseded, because a writer may be importing it right now.
-    """
-    return name != newest and is_continuation(
-        unpack_bundle(name, history.store.read(name)), unpack_bundle(newest, history.store.read(newest))
-    )
+    return bool(unindexed_bundles(history, StoredFiles.list_results(history.store)))

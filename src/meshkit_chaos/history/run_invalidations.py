@@ -59,7 +59,7 @@ def read_mark(name: str, data: bytes) -> Mark:
     if found is None or len(data) > _MAX_BYTES or digest(data)[:16] != found[2]:
         raise HistoryProblem(
             f"the invalidation record {name[:200]!r} was altered: its digest differs",
-            hint="delete this file from the remote or artifact store that it came from",
+            hint="run `meshkit-chaos history repair`",
         )
     try:
         mark = decode(data, Mark)

@@ -7,6 +7,7 @@ decides which of two writers came second. Raises UsageError for an invalid addre
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import os
 import re
 import threading
@@ -17,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.file_store import FileOrProblem, check_file_size, is_safe_name, try_read
-from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry
+from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry, one_timeout
 from meshkit_chaos.secret_variables import read_secret_variable
 
 if TYPE_CHECKING:
@@ -29,7 +30,8 @@ _SETTINGS_HINT: Final = (
     "check AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that the bucket exists"
 )
 _ENVIRONMENT_LOCK: Final = threading.Lock()
-_RETRIES: Final[RetryConfig] = {"max_retries": 5, "retry_timeout": timedelta(seconds=60)}
+_RETRIES: Final[RetryConfig] = {"max_retries": 5, "retry_timeout": timedelta(seconds=20)}
+"""A request times out after 30 s, and is not repeated then."""
 _TRANSIENT_ERROR: Final = re.compile(r"HTTP error|status code: (?:5\d\d|408|429)")
 """Matches obstore's messages for no response, and for a response that means "try again later"."""
 
@@ -44,6 +46,7 @@ class BucketStore:
         self._url = url.rstrip("/")
         self._retry = retry
         self._added: set[str] = set()
+        self._tags: dict[str, str] = {}
         self._store = _open_bucket(bucket, prefix.strip("/"))
 
     @property
@@ -57,7 +60,13 @@ class BucketStore:
 
         with self._translate_errors("listed"):
             pages = obstore.list(self._store, below or None)
-            return frozenset(item["path"] for page in pages for item in page if is_safe_name(item["path"]))
+            tags = {item["path"]: item["e_tag"] or "" for page in pages for item in page if is_safe_name(item["path"])}
+        self._tags = self._tags if below else tags
+        return frozenset(tags)
+
+    def holds(self, name: str, data: bytes) -> bool:
+        """Compare with the listed ETag, which is the MD5 of a file unless the bucket uses KMS keys."""
+        return self._tags.get(name, "").strip('"') == hashlib.md5(data, usedforsecurity=False).hexdigest()
 
     def read(self, name: str) -> bytes:
         """Download a file from the S3 bucket. Raises HistoryProblem if it is missing or too large."""
@@ -102,11 +111,15 @@ class BucketStore:
             return False
         return True
 
-    def remove(self, name: str) -> None:
+    def change(self, files: Mapping[str, bytes | None]) -> None:
         import obstore  # noqa: PLC0415  # optional dependency
 
-        with self._translate_errors(f"removed ({name})"):
-            obstore.delete(self._store, name)
+        for name, data in sorted(files.items(), key=lambda file: file[1] is None):
+            with self._translate_errors(f"changed ({name})"):
+                if data is None:
+                    obstore.delete(self._store, name)
+                else:
+                    obstore.put(self._store, name, data, use_multipart=False)
 
     @contextlib.contextmanager
     def _translate_errors(self, action: str) -> Iterator[None]:
@@ -116,16 +129,17 @@ class BucketStore:
         """
         from obstore.exceptions import BaseError  # noqa: PLC0415  # optional dependency
 
-        try:
-            yield
-        except (BaseError, FileNotFoundError, PermissionError) as error:
-            if "BadScheme" in str(error):
-                raise HistoryProblem(
-                    f"{self._url} cannot be {action}: the S3 endpoint does not use TLS",
-                    hint="use an https:// endpoint, or set AWS_ALLOW_HTTP=true to allow an http:// endpoint",
-                ) from error
-            problem = HistoryAway if _TRANSIENT_ERROR.search(str(error)) else HistoryProblem
-            raise problem(f"{self._url} cannot be {action}: {_describe(error)}", hint=_SETTINGS_HINT) from error
+        with one_timeout(self._url):
+            try:
+                yield
+            except (BaseError, FileNotFoundError, PermissionError) as error:
+                if "BadScheme" in str(error):
+                    raise HistoryProblem(
+                        f"{self._url} cannot be {action}: the S3 endpoint does not use TLS",
+                        hint="use an https:// endpoint, or set AWS_ALLOW_HTTP=true to allow an http:// endpoint",
+                    ) from error
+                problem = HistoryAway if _TRANSIENT_ERROR.search(str(error)) else HistoryProblem
+                raise problem(f"{self._url} cannot be {action}: {_describe(error)}", hint=_SETTINGS_HINT) from error
 
 
 def _describe(error: Exception) -> str:

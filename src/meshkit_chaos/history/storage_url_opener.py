@@ -10,7 +10,9 @@ from __future__ import annotations
 import contextlib
 import re
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextvars import ContextVar
+from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -49,6 +51,7 @@ _SQLITE: Final = "sqlite:///"
 _POSTGRES: Final = ("postgresql://", "postgres://")
 _SCHEME_LIKE: Final = re.compile(r"[a-z][a-z0-9+-]+:")
 """Matches anything that resembles a URL scheme, so that a misspelt scheme does not silently become a directory."""
+_SHARED_BRANCHES: Final = ContextVar[Callable[[str], GitBranchStore] | None]("shared branches", default=None)
 
 
 def open_history_at(
@@ -185,9 +188,21 @@ def _open_artifact_store(location: str, retry: Retry) -> Store:
 
 
 @contextlib.contextmanager
+def shared_git_stores(scratch: Path) -> Iterator[None]:
+    """Let the commands of one job share what they have fetched from a history branch, in the directory ``scratch``."""
+    token = _SHARED_BRANCHES.set(cache(lambda location: GitBranchStore(location, scratch=Path(tempfile.mkdtemp(dir=scratch)))))
+    try:
+        yield
+    finally:
+        _SHARED_BRANCHES.reset(token)
+
+
+@contextlib.contextmanager
 def open_remote_store(location: str) -> Iterator[FileStore]:
     """Open a directory, bucket or git branch to push to or pull from. Raises UsageError or HistoryProblem."""
-    if location.startswith(git_branch_store.SCHEME):
+    if location.startswith(git_branch_store.SCHEME) and (shared := _SHARED_BRANCHES.get()):
+        yield shared(location)
+    elif location.startswith(git_branch_store.SCHEME):
         with tempfile.TemporaryDirectory(prefix="meshkit-chaos-git-") as scratch:
             yield GitBranchStore(location, scratch=Path(scratch))
     elif location.startswith(s3_store.SCHEME):
@@ -220,10 +235,13 @@ class MissingStore:
         del files
         raise self._not_configured_error()
 
-    def remove(self, name: str) -> None:
+    def change(self, files: Mapping[str, bytes | None]) -> None:
         """Raise UsageError, because no artifacts location is configured."""
-        del name
+        del files
         raise self._not_configured_error()
+
+    def holds(self, name: str, data: bytes) -> bool:
+        return self.read(name) == data
 
     def _not_configured_error(self) -> UsageError:
         """Build the error that reports that a PostgreSQL history needs an ``--artifacts`` location."""

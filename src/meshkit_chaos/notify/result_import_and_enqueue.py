@@ -13,17 +13,15 @@ from pathlib import Path
 from msgspec import structs
 from sqlalchemy.engine import Connection
 
+from meshkit_chaos.history.bundle_evaluation import DocumentRenderer, EvaluatedBundle, no_documents
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
 from meshkit_chaos.history.index_reader import load_invocation
 from meshkit_chaos.history.lazy_run_loader import LazyReader
 from meshkit_chaos.history.result_import_and_storage import (
-    DocumentRenderer,
-    EvaluatedBundle,
     History,
     ImportOutcome,
     ImportStatus,
-    index_bundle,
-    no_documents,
+    index_record,
 )
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.outbox import THREAD_MAX_AGE, DatabaseClock, enqueue, load_deliveries, lock_outbox
@@ -143,7 +141,7 @@ def preview_notifications(
     decided = EnqueueResult()
     with history.database.writing() as connection:
         for state in states:
-            index_bundle(connection, state)
+            index_record(connection, state.record)
             decider = decide(state.invocation, state.scenarios)
             decided += decide_and_enqueue(connection, decider, area=history.key_area, invocation=state.invocation)
         for name in stored_ids:

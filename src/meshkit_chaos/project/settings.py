@@ -54,6 +54,7 @@ class ProjectSettings(Struct, frozen=True, kw_only=True):
     clusters: tuple[Cluster, ...] = ()
     history: str = ""
     artifacts: str = ""
+    keep_bundles: Duration | None = None
     policy: str = ""
     routes: str = ""
     branches: tuple[str, ...] = ()

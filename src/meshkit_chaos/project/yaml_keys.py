@@ -6,7 +6,7 @@ from typing import Annotated
 
 from meshkit_chaos.project.cluster_list import MAX_CLUSTERS, ClusterText
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, MAX_SHARDS, ProjectSettings
-from meshkit_chaos.yaml_loading.field_types import DurationOrZero, Line, Version, optional_key, required_key
+from meshkit_chaos.yaml_loading.field_types import DurationOrZero, Line, PositiveDuration, Version, optional_key, required_key
 from meshkit_chaos.yaml_loading.field_validator_annotations import Field
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
@@ -73,6 +73,12 @@ class ProjectText(StrictModel):
     artifacts: Line | None = optional_key(
         "Where a history in PostgreSQL stores the raw data of runs: s3://bucket/prefix or a directory.",
         ProjectSettings.artifacts,
+    )
+    keep_bundles: PositiveDuration | None = optional_key(
+        "How long the shared history keeps the raw data and logs of runs. `ci report` drops older ones. Verdicts, measurements "
+        "and gate decisions are kept for ever. Without this key, nothing is dropped.",
+        ProjectSettings.keep_bundles,
+        examples=["90d"],
     )
     policy: Line | None = optional_key("The gate policy. Without this key, chaos-gate.yaml is used.", ProjectSettings.policy)
     routes: Line | None = optional_key(

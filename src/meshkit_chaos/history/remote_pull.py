@@ -1,0 +1,170 @@
+"""Pulling a remote into a local history. Results are indexed from their records, and again from the bundles that are pulled.
+
+Damaged files are rejected by name while the rest is imported. Those that may hide a failure are noted for the gate.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Final
+
+from meshkit_chaos.errors import ChaosError, PluginError
+from meshkit_chaos.history.announcement_files import announced_commit_key
+from meshkit_chaos.history.bundle_evaluation import DocumentRenderer, no_documents, read_bundle
+from meshkit_chaos.history.evidence_archives import parse_bundle_name
+from meshkit_chaos.history.file_store import FileStore, read_files, require_content
+from meshkit_chaos.history.gate_decision_file_names import decided_at, used_override
+from meshkit_chaos.history.invocation_records import InvocationRecord, decode_record
+from meshkit_chaos.history.member_log_archives import log_archive_name
+from meshkit_chaos.history.notification_delivery_files import is_delivery, is_summary_before
+from meshkit_chaos.history.outage_retry import HistoryAway
+from meshkit_chaos.history.partial_pull import PartialPull
+from meshkit_chaos.history.pull_status import UNKNOWN_RESULT, Damage, PullStatus, read_pull_status, write_pull_status
+from meshkit_chaos.history.remote_push import TransferReport
+from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.run_invalidations import is_mark
+from meshkit_chaos.history.stored_files import StoredFiles, dropped_marker, find_damage, parse_lost_marker, store_intact
+from meshkit_chaos.logs import logger
+
+_BATCH_SIZE: Final = 100
+"""The number of invocations per transaction. Each takes one lock, and PostgreSQL's lock table has a fixed size."""
+
+
+def pull(
+    history: History,
+    remote: FileStore,
+    *,
+    since: int = 0,
+    partial: PartialPull | None = None,
+    logs: bool = True,
+    documents: DocumentRenderer = no_documents,
+) -> TransferReport:
+    """Import the files that a remote has and the local history lacks, or only those that a ``partial`` pull needs.
+
+    Invocations that started before ``since`` (ns since the epoch) are left out. Raises HistoryProblem.
+    """
+    is_partial = partial is not None or read_pull_status(history.store).is_partial
+    importer = _Importer(history, remote, documents)
+    theirs, ours, pruned = importer.theirs, importer.ours, history.pruned_invocations()
+    wanted = {
+        one.name for one in map(parse_bundle_name, theirs.known) if one and one.invocation not in pruned and one.at >= since
+    }
+    records = [one for bundle in wanted for one in theirs.records.get(bundle, ())]
+    commits = partial.commit_keys(records) if partial else frozenset()
+    # An invocation's other copies can have other outcomes, and a copy without a record can be of any build.
+    selected = {one.invocation for one in (partial.select_records(records) if partial else records)}
+    recorded = {one.bundle for one in records if one.invocation in selected}
+    write_pull_status(history.store, PullStatus(is_partial=is_partial, failure=f"the pull from {remote.where} did not finish"))
+    importer.import_small_files(name for name in theirs.names - ours.names if _is_needed(name, partial, commits))
+    unknown = (wanted - theirs.records.keys() - ours.records.keys()) | importer.import_records(recorded)
+    if partial:
+        named = {*partial.invocations, *(name for one in partial.digests for name in history.invocations_with_binary(one))}
+        own = {one.bundle for one in records if one.commit in commits or one.invocation in named}
+        lacking = own - {
+            name for name, data in read_files(history.store, sorted(own & ours.bundles)) if not find_damage(name, data)
+        }
+    else:
+        lacking = recorded - ours.bundles
+    importer.import_bundles(unknown | (lacking - theirs.dropped - ours.dropped))
+    history.store.add({dropped_marker(name): b"" for name in (recorded - unknown) & theirs.dropped})
+    if logs:
+        importer.import_small_files(theirs.names & set(map(log_archive_name, importer.downloaded)))
+    write_pull_status(history.store, PullStatus(is_partial=is_partial, damage=tuple(importer.damage)))
+    return TransferReport.count(importer.added, importer.rejected)
+
+
+def _is_needed(name: str, partial: PartialPull | None, commits: Collection[str]) -> bool:
+    """Return whether a pull needs a file that is not a bundle, a record or a log archive."""
+    since = partial.since if partial else 0
+    if name.startswith(("runs/", "records/", "logs/", "dropped/")):  # most names, so this saves time
+        return False
+    if (at := decided_at(name)) is not None:
+        return at >= since or used_override(name)
+    if commit := announced_commit_key(name):
+        return not since or commit in commits
+    return is_mark(name) or bool(parse_lost_marker(name)) or (is_delivery(name) and not is_summary_before(name, since))
+
+
+class _Importer:
+    """Imports a remote's files into a history, and collects the names of the added and the rejected ones."""
+
+    def __init__(self, history: History, remote: FileStore, documents: DocumentRenderer) -> None:
+        self._history, self._documents = history, documents
+        self.theirs, self.ours = StoredFiles(remote, remote.names()), StoredFiles(history.store, history.store.names())
+        self.added: list[str] = []
+        self.downloaded: list[str] = []
+        self.rejected: list[tuple[str, str]] = []
+        self.damage: list[Damage] = []
+
+    def import_small_files(self, names: Iterable[str]) -> None:
+        """Import marks, announcements, decisions, logs and delivery records."""
+        deliveries: dict[str, bytes] = {}
+        for name, data in self._download(names):
+            if is_delivery(name):
+                deliveries[name] = data
+            elif is_mark(name):
+                self._history.add_mark(name, data)
+            else:
+                self._history.store.add({name: data})
+            self.added.append(name)
+        if deliveries:
+            self._history.add_deliveries(deliveries)
+
+    def import_records(self, bundles: Iterable[str]) -> set[str]:
+        """Index the records of these bundles, and return the bundles that have no intact one."""
+        indexed = self._history.bundles()
+        records = (one for bundle in bundles for one in self.theirs.records[bundle])
+        new = {one.name: one for one in records if one.bundle not in self.ours.records or one.invocation not in indexed}
+        unread, batch = {one.bundle for one in new.values()}, list[InvocationRecord]()
+        for number, (name, data) in enumerate(self._download(new), 1):
+            batch.append(decode_record(name, data))
+            unread.discard(new[name].bundle)
+            if number % _BATCH_SIZE == 0:
+                self._add_records(batch)
+                batch = []
+            if number % 2000 == 0:
+                logger.info(f"indexed {number} of {len(new)} records")
+        self._add_records(batch)
+        return unread
+
+    def import_bundles(self, bundles: Collection[str]) -> None:
+        """Evaluate and store bundles. One that cannot be read closes the gate for all builds, unless a record names its own."""
+        local = StoredFiles.list_results(self._history.store)
+        for number, (name, content) in enumerate(read_files(self.theirs.store, sorted(bundles)), 1):
+            record = local.read_record(name)
+            try:
+                self._import_bundle(name, require_content(content), record)
+            except HistoryAway:
+                raise
+            except ChaosError as error:
+                self.rejected.append((name, error.message))
+                if record is None:
+                    self.damage.append(Damage(f"{UNKNOWN_RESULT}: {error.message}"))
+            if number % _BATCH_SIZE == 0:
+                logger.info(f"evaluated {number} of {len(bundles)} bundles")
+
+    def _import_bundle(self, name: str, data: bytes, record: InvocationRecord | None) -> None:
+        try:
+            evaluated = read_bundle(name, data, self._documents, stored=record)
+        except PluginError:
+            if record is None:
+                raise
+            store_intact(self._history.store, {name: data})  # the machine that wrote the record had the plug-in
+        else:
+            self._add_records([] if record else [evaluated.record])
+            self._history.add_bundle(evaluated)
+        self.downloaded.append(name)
+
+    def _add_records(self, records: Sequence[InvocationRecord]) -> None:
+        changed = self._history.add_records(records) if records else []
+        self.added += (one.name for one in records if one.invocation.invocation in changed)
+
+    def _download(self, names: Iterable[str]) -> Iterator[tuple[str, bytes]]:
+        """Yield the intact files."""
+        for name, data in read_files(self.theirs.store, sorted(names)):
+            if not (why := find_damage(name, data)):
+                yield name, require_content(data)
+                continue
+            self.rejected.append((name, why))
+            if is_mark(name) or announced_commit_key(name) or (decided_at(name) and used_override(name)):
+                self.damage.append(Damage(why, announced_commit_key(name) or ""))

@@ -1,0 +1,164 @@
+"""What a store has of each bundle, and the search for damage in it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final
+
+from meshkit_chaos.errors import ChaosError, HistoryProblem
+from meshkit_chaos.history import invocation_records
+from meshkit_chaos.history.announcement_files import announced_commit_key, verify_announcement_file
+from meshkit_chaos.history.bundle_evaluation import read_bundle
+from meshkit_chaos.history.evidence_archives import invocation_of, is_bundle, unpack_bundle
+from meshkit_chaos.history.evidence_file_classification import is_continuation
+from meshkit_chaos.history.file_store import FileStore, Store, blob_name, read_files, require_content
+from meshkit_chaos.history.gate_decision_file_names import decided_at, verify_decision_file
+from meshkit_chaos.history.invocation_records import InvocationRecord, NewerFormat, RecordName, decode_record, parse_record_name
+from meshkit_chaos.history.member_log_archives import bundle_of_logs, unpack_logs
+from meshkit_chaos.history.notification_delivery_files import is_delivery, read_delivery
+from meshkit_chaos.history.outage_retry import HistoryAway
+from meshkit_chaos.history.project_registry import ENTRY_NAME, decode_project
+from meshkit_chaos.history.run_invalidations import is_mark, read_mark
+
+_DROPPED: Final = "dropped"
+LOST: Final = "lost"
+
+
+def dropped_marker(bundle: str) -> str:
+    """Return the name of the empty file that shows that a bundle was given up, so that its record stands alone."""
+    return _DROPPED + bundle.removeprefix("runs").removesuffix(".tar.gz")
+
+
+def lost_marker(record: RecordName) -> str:
+    """Return the name of the empty file that keeps the name of a record which a repair could not restore."""
+    return LOST + record.name.removeprefix(invocation_records.FOLDER)
+
+
+def parse_lost_marker(name: str) -> RecordName | None:
+    return parse_record_name(invocation_records.FOLDER + name.removeprefix(LOST)) if name.startswith(LOST) else None
+
+
+class StoredFiles:
+    """The names of a store's ``bundles``, of the ``dropped`` ones, and of each bundle's ``records``."""
+
+    def __init__(self, store: FileStore, names: frozenset[str]) -> None:
+        self.store, self.names = store, names
+        self.bundles = frozenset(filter(is_bundle, names))
+        marked = (f"runs{name.removeprefix(_DROPPED)}.tar.gz" for name in names if name.startswith(_DROPPED))
+        self.dropped = frozenset(filter(is_bundle, marked))
+        self.records: dict[str, list[RecordName]] = {}
+        for record in filter(None, map(parse_record_name, names)):
+            self.records.setdefault(record.bundle, []).append(record)
+        self.known = self.bundles.union(self.records, self.dropped)
+        """The bundles of which any trace exists."""
+
+    @classmethod
+    def list_results(cls, store: Store, month: str = "") -> StoredFiles:
+        """List only the bundles and records of a store, or those of one month, as in ``2026/11``."""
+        folders = (f"{folder}/{month}".rstrip("/") for folder in ("runs", invocation_records.FOLDER, _DROPPED))
+        return cls(store, frozenset[str]().union(*map(store.names, folders)))
+
+    def read_records(self, bundles: Iterable[str]) -> Iterator[InvocationRecord]:
+        """Yield the intact records of these bundles. Raises NewerFormat."""
+        names = sorted(one.name for bundle in bundles for one in self.records.get(bundle, ()))
+        for name, content in read_files(self.store, names):
+            try:
+                yield decode_record(name, require_content(content))
+            except (HistoryAway, NewerFormat):
+                raise
+            except HistoryProblem:
+                continue
+
+    def read_record(self, bundle: str) -> InvocationRecord | None:
+        return max(self.read_records([bundle]), key=lambda one: one.rank, default=None)
+
+    def load_record(self, bundle: str) -> InvocationRecord | None:
+        """Return a bundle's record, which is computed if no intact one is stored. Return None if neither can be read."""
+        if record := self.read_record(bundle):
+            return record
+        try:
+            return read_bundle(bundle, self.store.read(bundle)).record if bundle in self.bundles else None
+        except HistoryAway:
+            raise
+        except ChaosError:
+            return None
+
+    def find_conflict(self, bundle: str, other: str) -> str:
+        """Describe how two copies of an invocation contradict each other, or return "".
+
+        Evidence is only ever appended to. A copy that is damaged or dropped contradicts nothing, because it is not trusted.
+        """
+        copies = []
+        for name, data in read_files(self.store, [bundle, other]):
+            if name in self.dropped or find_damage(name, data) or ((record := self.load_record(name)) and record.damage):
+                return ""
+            copies.append(unpack_bundle(name, require_content(data)))
+        first, second = copies
+        if is_continuation(first, second) or is_continuation(second, first):
+            return ""
+        file = min(name for name in first.keys() | second.keys() if first.get(name) != second.get(name))
+        return f"{bundle} contradicts {other}, which is a copy of the same invocation: {file} differs"
+
+
+def find_damaged_files(files: StoredFiles) -> Iterator[tuple[str, str]]:
+    """Yield each file that does not match its name, with the reason. Dropped bundles are not read."""
+    for name, data in read_files(files.store, sorted(files.names - files.dropped)):
+        if damage := find_damage(name, data):
+            yield name, damage
+
+
+def find_unsound_bundles(
+    files: StoredFiles, counted: Iterable[str], *, may_be_missing: bool = False
+) -> Iterator[tuple[str, str]]:
+    """Yield the bundles that are missing, that arrived damaged, or that contradict one of the ``counted`` ones."""
+    best = {invocation_of(name): name for name in counted}
+    relevant = [name for name in sorted(files.known.union(best.values()) - files.dropped) if invocation_of(name) in best]
+    damage = {one.bundle: one.damage for one in files.read_records(relevant)}
+    for name in relevant:
+        if name != best[invocation_of(name)]:
+            why = files.find_conflict(name, best[invocation_of(name)])
+        elif name not in files.bundles and not may_be_missing:
+            why = f"the bundle {name} is missing"
+        else:
+            why = damage.get(name, "") and f"the bundle {name} arrived damaged: {damage[name]}"
+        if why:
+            yield name, why
+
+
+def find_damage(name: str, data: bytes | HistoryProblem) -> str:
+    """Return why a file is not what its name promises, or "" if it is intact. Raises HistoryAway and NewerFormat."""
+    try:
+        _check_file(name, require_content(data))
+    except (HistoryAway, NewerFormat):
+        raise
+    except HistoryProblem as problem:
+        return problem.message
+    return ""
+
+
+def _check_file(name: str, data: bytes) -> None:
+    if is_bundle(name):
+        unpack_bundle(name, data)
+    elif parse_record_name(name):
+        decode_record(name, data)
+    elif bundle_of_logs(name):
+        unpack_logs(name, data)
+    elif is_mark(name):
+        read_mark(name, data)
+    elif is_delivery(name):
+        read_delivery(name, data)
+    elif decided_at(name) is not None:
+        verify_decision_file(name, data)
+    elif announced_commit_key(name):
+        verify_announcement_file(name, data)
+    elif ENTRY_NAME.fullmatch(name):
+        decode_project(data)
+    elif name.startswith("sha256/") and blob_name(data) != name:
+        raise HistoryProblem(f"the report {name} was altered: its digest differs")
+
+
+def store_intact(store: FileStore, files: Mapping[str, bytes]) -> None:
+    """Store files, and replace any damaged copies of them."""
+    if store.add(files) < len(files):
+        stored = read_files(store, list(files))
+        store.change({name: files[name] for name, data in stored if data != files[name] and find_damage(name, data)})
