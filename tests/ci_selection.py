@@ -72,7 +72,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "history/test_history_projects.py::test_a_fork_that_joined_a_project_can_leave_it": 5,
     "history/test_history_projects.py::test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_names": 1,
     "history/test_history_versions.py::test_both_versions_notify_each_cause_once": 1,
-    "history/test_history_versions.py::test_first_release_shares_a_remote_with_pass_markers": 1,
+    "history/test_history_versions.py::test_first_release_shares_a_remote_with_records": 1,
     "history/test_history_versions.py::test_the_first_release_and_this_one_write_one_index": 1,
     "history/test_history_versions.py::test_updates_and_prunes_of_one_version_hold_for_the_other": 1,
     "judge/test_range_gaps.py::test_gap_gives_unknown_or_the_true_state": 5,

@@ -142,14 +142,13 @@ def test_rejected_directory_does_not_stop_other_imports(tmp_path: Path) -> None:
 
 
 def test_prune_shows_before_it_acts() -> None:
-    """Without --yes, prune only lists what it would delete. With --yes, it deletes that and keeps the last passing results."""
+    """Without --yes, prune only lists what it would delete. With --yes, it deletes that and keeps the results."""
     options = ("prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", "0")
     shown = run_history_command(*options)
-    assert "1 invocation would be pruned; add --yes to prune" in shown
-    assert "kept: the last passing result of leader-killed" in shown
+    assert "2 bundles would be pruned; add --yes to prune" in shown
     assert len(command("history", "list", "--format", "json").data) == 2
-    assert "1 invocation pruned; " in run_history_command(*options, "--yes")
-    assert len(command("history", "list", "--format", "json").data) == 1
+    assert "2 bundles pruned; " in run_history_command(*options, "--yes")
+    assert len(command("history", "list", "--format", "json").data) == 2
     assert "no problems" in run_history_command("verify")
 
 
@@ -158,27 +157,13 @@ def test_logs_are_pruned_by_their_own_age_and_exported() -> None:
     run_history_command("import", str(write_results_with_logs(Path("logged"), {"node-1/node-1.log": b"hello"})))
     run_history_command("export", "old")
     assert [file.read_bytes() for file in Path("old").rglob("node-1.log")] == [b"hello"]
-    assert "0 invocations and the logs of 1 would be pruned; add --yes to prune" in run_history_command(
-        "prune", "--keep-logs", "0s"
+    assert "0 bundles and the logs of 1 would be pruned; add --yes to prune" in run_history_command(
+        "prune", "--keep-subject=version", "--keep-logs", "0s"
     )
-    assert "0 invocations and the logs of 1 pruned; 1 file removed" in run_history_command(
-        "prune", "--keep-logs", "0s", "--yes"
+    assert "0 bundles and the logs of 1 pruned; 1 file removed" in run_history_command(
+        "prune", "--keep-subject=version", "--keep-logs", "0s", "--yes"
     )
     assert "no problems" in run_history_command("verify")
-
-
-def test_prune_keeps_what_the_policy_compares_with(tmp_path: Path) -> None:
-    """Prune keeps the baseline of a gate policy and says why, and an invalid policy stops it."""
-    every = ("prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", "0")
-    held = command("history", "list", "--format", "json").data
-    pairs = ", ".join(f"{key}: '{value}'" for key, value in held[0]["subject"].items())
-    policy = "version: 1\nmatch: commit\nrequirements: [{id: a, scenarios: [leader-killed]}]\n"
-    baseline = f"regression: {{baseline: {{subject: {{{pairs}}}, lag: 0s}}}}\n"
-    (tmp_path / "chaos-gate.yaml").write_text(policy + baseline, encoding="utf-8")
-    assert "kept: it is a baseline of leader-killed for the gate" in run_history_command(*every)
-    (tmp_path / "chaos-gate.yaml").write_text("version: 9\n", encoding="utf-8")
-    assert command("history", *every, "--yes").code == 4
-    assert command("history", "list", "--format", "json").data == held
 
 
 def test_every_command_prints_json() -> None:

@@ -309,7 +309,7 @@ def test_a_run_is_shown_from_its_evidence(tmp_path: Path) -> None:
         assert "Try a different limit" in page
         assert "not available" in (Site(bare).page(page_url_paths.run_page(run)) or "")
         for name in held.bundles().values():
-            held.store.remove(name)
+            held.store.change({name: None})
         assert "Timeline" not in (whole.page(page_url_paths.run_page(run)) or "")
 
 

@@ -10,7 +10,7 @@ from gate_repository import POLICY, SUBJECT_OPTIONS, TOO_STRICT, init_repository
 from in_process_cli import command
 
 from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.gate import unindexed_results_check
+from meshkit_chaos.gate import history_damage
 
 
 def test_lost_index_must_be_rebuilt_before_import_or_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -56,7 +56,7 @@ def test_few_unindexed_bundles_do_not_block_a_release(backup: Path, monkeypatch:
     ended = run_gate_check()
     assert ended.code == 0
     assert ended.out == golden
-    monkeypatch.setattr(unindexed_results_check, "MAX_UNINDEXED_BUNDLES", 1)
+    monkeypatch.setattr(history_damage, "MAX_UNINDEXED_BUNDLES", 1)
     assert run_gate_check().code == 2
 
 
@@ -69,11 +69,12 @@ def test_invalidated_pass_stays_invalid_after_a_restore(backup: Path) -> None:
 
 
 def test_unreadable_unindexed_bundle_closes_the_gate(backup: Path) -> None:
-    """An unreadable bundle could hold a failure, so the gate stays closed and names the file."""
+    """An unreadable bundle without a record could hold a failure, so the gate stays closed and names the file."""
     run_and_import("failed", TOO_STRICT)
     shutil.copy(backup, INDEX)
     bundle = max(Path("chaos-history/artifacts/runs").rglob("*.tar.gz"))
     bundle.write_bytes(bundle.read_bytes()[:100])
+    max(Path("chaos-history/artifacts/records").rglob("*.gz")).unlink()
     ended = run_gate_check()
     assert (ended.code, bundle.name in ended.out) == (2, True)
 

@@ -46,7 +46,8 @@ def test_a_native_build_counts_only_for_its_commit(tmp_path, monkeypatch):
     assert gate_decision(build)["items"][0]["code"] == "other-subject"
     git("mv", "mesh.yaml", "lab.yaml")
     Path("chaos-scenarios.yaml").write_text(SCENARIOS % "lab.yaml")
-    assert follow_advice(commit_and_push())["open"]
+    assert follow_advice(commit_and_push())
+    assert gate_decision("HEAD")["open"]
 
 
 def test_the_advice_builds_even_if_no_earlier_run_did(tmp_path, monkeypatch):
@@ -59,4 +60,5 @@ def test_the_advice_builds_even_if_no_earlier_run_did(tmp_path, monkeypatch):
     imported_run(branch="other")
     Path("redis-server").unlink()
     Path("chaos-scenarios.yaml").write_text((SCENARIOS % "mesh.yaml").replace("id: a", "id: b"))
-    assert follow_advice(commit_and_push())["open"]
+    assert follow_advice(commit_and_push())
+    assert gate_decision("HEAD")["open"]

@@ -14,14 +14,22 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+import sqlalchemy as sa
 from virtual_runs import invoke, scenario_file_text, scenario_text
 
 from meshkit_chaos.clock import Clock, ManualClock, ulid
+from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.database import open_sqlite
 from meshkit_chaos.history.evidence_archives import collect_evidence, write_evidence
 from meshkit_chaos.history.file_store import FolderStore
+from meshkit_chaos.history.index_locks_and_writes import delete_invocation
+from meshkit_chaos.history.optional_table_creation import is_writable
 from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.retention_cleanup import RetentionRules, drop_files, drop_reports, find_old_bundles, find_old_logs
+from meshkit_chaos.history.stored_files import StoredFiles
+from meshkit_chaos.json_codec import encode
+from meshkit_chaos.slo import Duration
 
 Evidence = dict[str, bytes]
 JOURNAL = "runs/leader-killed/001/journal.jsonl"
@@ -120,3 +128,24 @@ def open_test_history(folder: Path, *, clock: Clock | None = None) -> Iterator[H
 def all_results(history: History) -> tuple[PastScenario, ...]:
     """Return all results in the history, including invalidated ones."""
     return history.results(ResultQuery(invalidated=True))
+
+
+def prune_history(history: History, keep: str = "1d", *, keep_last: int = 0, keep_logs: str = "365d") -> int:
+    """Drop the old bundles, logs and reports, and return the number of deleted files."""
+    period, files, now = Duration.parse(keep), StoredFiles(history.store, history.store.names()), history.clock.wall_ns()
+    rules = RetentionRules(keep=period, keep_failing=period, keep_logs=Duration.parse(keep_logs), keep_last=keep_last)
+    going = [one.record for one in find_old_bundles(files, rules, now=now) if not one.kept]
+    return drop_files(files, going, find_old_logs(files, rules, now=now)) + drop_reports(history)
+
+
+def prune_as_an_earlier_release(history: History, invocation: str) -> None:
+    """Delete an invocation with its files, and leave only the rows that 93fa51b0 leaves."""
+    failures = [one for one in history.invocation(invocation)[1] if one.verdict == "fail"]
+    with history.database.writing() as connection:
+        delete_invocation(connection, invocation)
+        connection.execute(sa.insert(t.pruned), [{"invocation": invocation, "at": START}])
+        if is_writable(connection, t.pruned_failures):
+            connection.execute(
+                sa.insert(t.pruned_failures), [{"invocation": invocation, "failures": encode(failures).decode()}]
+            )
+    history.store.change({name: None for name in history.store.names() if invocation in name})

@@ -20,10 +20,10 @@ from history_builder import (
     simulate_crash,
     write_results_dir,
 )
-from meshkit_chaos.history.old_passes import NEWEST_ON_BRANCH, PassWindow
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.partial_pull import LAST_RESULTS, PartialPull
 from meshkit_chaos.history.remote_pull import pull
 from meshkit_chaos.history.remote_push import TransferReport, push
 from meshkit_chaos.history.s3_store import BucketStore
@@ -68,10 +68,10 @@ def test_old_passes_in_a_bucket_are_skipped(remote: str, tmp_path: Path) -> None
     """A partial pull takes the old failure and the newest passes, and a full pull then adds the rest."""
     with open_test_history(tmp_path / "here") as source, open_test_history(tmp_path / "there") as target:
         failed = add_invocation(source, evidence_of(TWO_SCENARIOS), at=START)
-        for number in range(1, NEWEST_ON_BRANCH + 4):
+        for number in range(1, LAST_RESULTS + 4):
             add_invocation(source, evidence_of(), at=START + number * SECOND)
         push(source, BucketStore(remote))
-        pull(target, BucketStore(remote), passes=PassWindow(since=START + 100 * SECOND))
+        pull(target, BucketStore(remote), partial=PartialPull(since=START + 100 * SECOND))
         assert failed in target.bundles()
         assert pull(target, BucketStore(remote)) == TransferReport(invocations=3)
 
@@ -86,8 +86,8 @@ def test_artifacts_can_be_stored_in_a_bucket(remote: str, tmp_path: Path) -> Non
         assert [history.add(out, documents=lambda _: {"verdict.json": b"{}"}).status for out in outs] == ["new", "grew"]
         assert verify_history(history).problems == ()
         assert not (tmp_path / "h" / "artifacts").exists()
-        history.store.remove(next(iter(history.bundles().values())))
-        assert "cannot be read" in verify_history(history).problems[0][1]
+        history.store.change(dict.fromkeys(history.bundles().values()))
+        assert "is missing" in verify_history(history).problems[0][1]
 
 
 def test_concurrent_writes_of_one_name_have_one_winner(remote: str) -> None:

@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.errors import ChaosError, HistoryProblem
 from meshkit_chaos.history import evidence_archives
+from meshkit_chaos.history.bundle_evaluation import evaluate_evidence, read_bundle
 from meshkit_chaos.history.evidence_archives import collect_evidence, pack_bundle, unpack_bundle, write_evidence
 from meshkit_chaos.history.evidence_file_classification import digest, is_continuation, is_evidence
-from meshkit_chaos.history.result_import_and_storage import evaluate_evidence
 from thoroughness import examples
 
 ULID = "01KDVDNA006AZDBMR4JV1NWV0A"
@@ -137,7 +137,7 @@ def test_bundle_with_a_wrong_name_is_rejected(tmp_path: Path) -> None:
     name, data = pack_bundle(evidence, invocation=ULID, wall_ns=0)
     with open_test_history(tmp_path / "history") as history:
         with pytest.raises(HistoryProblem, match="its name should be"):
-            history.add_bundle(name, data)
+            read_bundle(name, data)
         for wrong in ("../x", "runs/2026/01/x.tar.gz", name.upper(), f"/{name}"):
             with pytest.raises(HistoryProblem, match="is not the name of a bundle"):
                 unpack_bundle(wrong, data)

@@ -15,7 +15,8 @@ from sqlalchemy import event
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import database, index_locks_and_writes
-from meshkit_chaos.history.result_import_and_storage import EvaluatedBundle, History, evaluate_evidence
+from meshkit_chaos.history.bundle_evaluation import EvaluatedBundle, evaluate_evidence
+from meshkit_chaos.history.result_import_and_storage import History
 
 
 @pytest.mark.slow

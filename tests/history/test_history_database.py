@@ -13,8 +13,15 @@ from alembic.autogenerate import compare_metadata
 from alembic.config import Config
 from alembic.migration import MigrationContext
 from alembic.script import ScriptDirectory
-from history_builder import RENAMED, START, all_results, evidence_of, make_variant, open_test_history, write_results_dir
-from meshkit_chaos.history.retention_rules import RetentionRules, decide_retention
+from history_builder import (
+    RENAMED,
+    all_results,
+    evidence_of,
+    make_variant,
+    open_test_history,
+    prune_as_an_earlier_release,
+    write_results_dir,
+)
 from msgspec import structs
 from sqlalchemy import select
 
@@ -27,11 +34,9 @@ from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
 from meshkit_chaos.history.index_tables import metadata, rates
 from meshkit_chaos.history.optional_table_creation import OPTIONAL_TABLES, UNRELEASED_SCHEMAS
 from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.retention_cleanup import prune_invocations
 from meshkit_chaos.history.schema_compatibility_checks import SCHEMA_VERSION
 from meshkit_chaos.history.storage_url_opener import open_history_at
 from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
-from meshkit_chaos.slo import Duration
 
 
 def schema_differences(database: Database) -> list[object]:
@@ -61,10 +66,7 @@ def add_two_failures_and_prune_one(history: History, folder: Path) -> None:
     """Import two failures of a renamed scenario, and prune one of them."""
     for number in range(2):
         history.add(write_results_dir(make_variant(evidence_of(RENAMED), number), folder / f"out-{number}"))
-    every = decide_retention(
-        history.invocations(), (), RetentionRules(keep=Duration(0), keep_failing=Duration(0), keep_last=0), now=START + 9**12
-    )
-    prune_invocations(history, every[:1])
+    prune_as_an_earlier_release(history, history.invocations()[0].invocation)
 
 
 def without_details(result: PastScenario) -> PastScenario:
@@ -125,18 +127,6 @@ def test_index_with_an_unreleased_schema_is_converted(tmp_path: Path, version: s
             assert all_results(history)[-1] == without_details(before[0])
     with closing(sqlite3.connect(tmp_path / "h" / "index.sqlite")) as connection:
         assert connection.execute("SELECT version_num FROM alembic_version").fetchall() == [("0004",)]
-
-
-def test_prune_removes_rows_orphaned_by_an_older_version(tmp_path: Path) -> None:
-    """An older version leaves rows in the optional tables when it prunes, and the next prune of this version deletes them."""
-    with open_test_history(tmp_path / "h") as history:
-        history.add(write_results_dir(evidence_of(RENAMED), tmp_path / "out"))
-        with history.database.writing() as connection:
-            connection.exec_driver_sql("DELETE FROM invocations")
-            assert connection.exec_driver_sql("SELECT count(*) FROM former_names").scalar() == 1
-        prune_invocations(history, ())
-        with history.database.reading() as connection:
-            assert connection.exec_driver_sql("SELECT count(*) FROM former_names").scalar() == 0
 
 
 def test_newer_schema_is_rejected(tmp_path: Path, golden) -> None:

@@ -9,7 +9,6 @@ import pytest
 from history_builder import START, evidence_of, open_test_history, write_results_dir
 from hypothesis import given
 from hypothesis import strategies as st
-from meshkit_chaos.history.retention_rules import RetentionRules
 from msgspec import structs
 
 from meshkit_chaos.clock import ManualClock
@@ -25,7 +24,7 @@ from meshkit_chaos.history.notification_delivery_files import (
 from meshkit_chaos.history.remote_pull import pull
 from meshkit_chaos.history.remote_push import push
 from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.retention_cleanup import find_expired_deliveries, remove_deliveries
+from meshkit_chaos.history.retention_cleanup import RetentionRules, find_expired_deliveries, remove_deliveries
 from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.slo import Duration
@@ -187,7 +186,7 @@ def test_writing_records_is_idempotent(tmp_path: Path) -> None:
 def test_pruning_keeps_what_numbers_a_failures_next_message(tmp_path: Path, last: str, expired: list[str]) -> None:
     """Otherwise the next failure would reuse the key of a closed ticket."""
     clock = ManualClock(wall_ns=START + 400 * 24 * 3600 * 10**9)
-    rules = RetentionRules(keep=Duration.parse("90d"), keep_failing=Duration.parse("365d"), keep_last=1)
+    rules = RetentionRules(keep=Duration.parse("90d"), keep_failing=Duration.parse("365d"), keep_logs=Duration(0))
     with open_test_history(tmp_path, clock=clock) as history:
         store_deliveries(history, DELIVERED, structs.replace(DELIVERED, key="v1:b", occasion=last, at=DELIVERED.at + 1))
         assert [one.key for one in find_expired_deliveries(history, rules)] == expired
@@ -199,7 +198,7 @@ def test_old_threads_are_pruned(tmp_path: Path) -> None:
     Pending messages stay.
     """
     clock = ManualClock(wall_ns=START + 400 * 24 * 3600 * 10**9)
-    rules = RetentionRules(keep=Duration.parse("90d"), keep_failing=Duration.parse("365d"), keep_last=1)
+    rules = RetentionRules(keep=Duration.parse("90d"), keep_failing=Duration.parse("365d"), keep_logs=Duration(0))
     with open_test_history(tmp_path / "a", clock=clock) as history:
         waits = structs.replace(FAILED, key="v1:b", thread="u")
         young = structs.replace(DELIVERED, key="v1:c", thread="v", at=clock.wall_ns())

@@ -9,7 +9,6 @@ from random import Random
 import pytest
 from git_http_server import Traffic, serve_git
 from history_builder import START, open_test_history
-from meshkit_chaos.history.remote_sync import TransferReport, pull
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.git import config_variables
@@ -17,6 +16,8 @@ from meshkit_chaos.history.file_store import read_files
 from meshkit_chaos.history.gate_decision_file_names import decision_name
 from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, encode_delivery
 from meshkit_chaos.history.project_registry import RemoteArea
+from meshkit_chaos.history.remote_pull import pull
+from meshkit_chaos.history.remote_push import TransferReport
 from meshkit_chaos.history.storage_url_opener import open_remote_store
 
 LARGE = Random(1).randbytes(200_000)

@@ -76,17 +76,15 @@ def test_completed_run_replaces_its_crashed_state(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("altered", [JOURNAL, LOG, "samples"])
-def test_contradicting_evidence_is_rejected(tmp_path: Path, altered: str) -> None:
-    """Evidence that does not continue the stored invocation is rejected with the file's name, and nothing is stored."""
+def test_contradicting_evidence_is_a_problem(tmp_path: Path, altered: str) -> None:
+    """Evidence that does not continue the stored invocation is reported with the file's name."""
     whole = evidence_of()
     name = next(name for name in whole if altered in name)
     changed: Evidence = {**whole, name: whole[name].replace(b"1", b"2", 1) if name.endswith("jsonl") else b"other"}
     with open_test_history(tmp_path / "history") as history:
         history.add(write_results_dir(whole, tmp_path / "out"))
-        before, names = all_results(history), history.store.names()
-        with pytest.raises(HistoryProblem, match=f"differs from the copy that is already in the history: changed: {name}"):
-            history.add(write_results_dir(changed, tmp_path / "changed"))
-        assert (all_results(history), history.store.names()) == (before, names)
+        assert name.rpartition("/")[2] in history.add(write_results_dir(changed, tmp_path / "changed")).problem
+        assert len(history.invocations()) == 1
 
 
 def test_a_run_belongs_to_one_invocation(tmp_path: Path) -> None:

@@ -32,7 +32,6 @@ def query_everything(reader) -> tuple[object, ...]:
         reader.results(ResultQuery()),
         reader.known(),
         reader.invocations(since=1),
-        reader.outlines(),
         reader.simulated(names),
     )
 

@@ -8,11 +8,19 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
-from history_builder import JOURNAL, SECOND, START, evidence_of, make_variant, open_test_history, write_results_dir
+from history_builder import (
+    JOURNAL,
+    SECOND,
+    START,
+    evidence_of,
+    make_variant,
+    open_test_history,
+    prune_history,
+    write_results_dir,
+)
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from log_builder import RUN_DIR, with_logs, write_results_with_logs
-from meshkit_chaos.history.retention_rules import RetentionRules
 from test_history_bundles import HOSTILE_TARS, tar_of
 
 from meshkit_chaos.cli.history_transfer import export_command
@@ -34,9 +42,7 @@ from meshkit_chaos.history.member_log_archives import (
 from meshkit_chaos.history.remote_pull import pull
 from meshkit_chaos.history.remote_push import push
 from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.retention_cleanup import find_expired_logs, plan_prune, prune_invocations, remove_files
 from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
-from meshkit_chaos.slo import Duration
 from thoroughness import examples
 
 DAY = 86_400 * 10**9
@@ -235,44 +241,19 @@ def test_expired_logs_are_removed_and_not_pulled_again(tmp_path: Path) -> None:
         evidence = make_variant(evidence_of(), 30 * 86_400)
         history.add(write_results_with_logs(tmp_path / "new", TWO_LOGS, evidence))
         push(history, remote)
-        old = find_expired_logs(history, Duration(30 * DAY))
-        assert len(old) == 1
-        assert remove_files(history, old) == 1
+        assert prune_history(history, "90d", keep_logs="30d") == 1
         assert pull(history, remote).logs == 0
         assert len(history.invocations()) == 2
         assert len([name for name in history.store.names() if name.startswith("logs/")]) == 1
         assert not verify_history(history).problems
 
 
-def test_prune_removes_the_logs_of_pruned_invocations(tmp_path: Path) -> None:
-    """A prune removes the logs of pruned invocations, and those of earlier states of the invocations that it keeps."""
-    rules = RetentionRules(keep=Duration(DAY), keep_failing=Duration(DAY), keep_last=0)
-    with open_test_history(tmp_path / "history", clock=ManualClock(wall_ns=START + 9 * DAY)) as history:
-        whole = with_logs(TWO_LOGS, make_variant(evidence_of(), 8 * 86_400))
-        earlier = {**whole, JOURNAL: b"".join(whole[JOURNAL].splitlines(keepends=True)[:-1])}
-        for name, evidence in (("earlier", earlier), ("whole", whole)):
-            out = write_results_dir(evidence, tmp_path / name)
-            for log, data in TWO_LOGS.items():
-                (out / RUN_DIR / "logs" / log).parent.mkdir(parents=True)
-                (out / RUN_DIR / "logs" / log).write_bytes(data)
-            history.add(out)
-        history.add(write_results_with_logs(tmp_path / "old", TWO_LOGS))
-        assert len([name for name in history.store.names() if name.startswith("logs/")]) == 3
-        prune_invocations(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
-        (bundle,) = history.bundles().values()
-        assert [name for name in history.store.names() if name.startswith("logs/")] == [log_archive_name(bundle)]
-
-
-def test_logs_pruned_with_their_invocation_are_not_counted_twice(tmp_path: Path) -> None:
-    """If a prune has already removed an invocation with its logs, removing its expired logs finds nothing to do."""
-    rules = RetentionRules(keep=Duration(DAY), keep_failing=Duration(DAY), keep_last=0)
+def test_logs_are_dropped_with_their_bundle(tmp_path: Path) -> None:
+    """Logs do not outlive their bundle, however long logs are kept."""
     with open_test_history(tmp_path / "history", clock=ManualClock(wall_ns=START + 90 * DAY)) as history:
         history.add(write_results_with_logs(tmp_path / "old", TWO_LOGS))
-        history.add(write_results_dir(make_variant(evidence_of(), 80 * 86_400), tmp_path / "new"))
-        old = find_expired_logs(history, Duration(DAY))
-        prune_invocations(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
-        assert len(old) == 1
-        assert remove_files(history, old) == 0
+        assert prune_history(history) == 2
+        assert not history.store.names("logs")
 
 
 def test_export_skips_altered_logs(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -295,7 +276,7 @@ def test_importing_again_restores_removed_logs(tmp_path: Path) -> None:
     out = write_results_with_logs(tmp_path / "out", TWO_LOGS)
     with open_test_history(tmp_path / "history", clock=ManualClock(wall_ns=START + 90 * DAY + SECOND)) as history:
         history.add(out)
-        remove_files(history, find_expired_logs(history, Duration(DAY)))
+        prune_history(history, "365d", keep_logs="1d")
         assert stored_logs(history) is None
         assert history.add(out).status == "known"
         assert stored_logs(history) is not None

@@ -24,12 +24,11 @@ from life_model import MESH, SCENARIO, SCENARIOS
 from life_oracle import Scenario
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.gate import sources, stored_records
+from meshkit_chaos.gate import sources
 from meshkit_chaos.gate.history_window import pass_window
 from meshkit_chaos.gate.policy_data_model import FailureLimit, Policy, Requirement
-from meshkit_chaos.history import old_passes
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.evidence_archives import collect_evidence
+from meshkit_chaos.history import partial_pull
+from meshkit_chaos.history.evidence_archives import collect_evidence, invocation_of
 from meshkit_chaos.history.file_store import FolderStore
 from meshkit_chaos.history.member_log_archives import log_archive_name
 from meshkit_chaos.history.remote_push import push
@@ -119,7 +118,7 @@ def decide(history, commit, options=("--policy-ref", "main")):
     return done.code, [(item["scenario"], item["code"]) for item in json.loads(done.out)["items"]]
 
 
-def test_only_unneeded_passes_are_skipped(nights, recorded):
+def test_only_needed_records_and_the_builds_bundles_are_pulled(nights, recorded):
     """Failures, crashes, a named commit and the last results of other scenarios, branches and clusters arrive at any age."""
     needed = {
         publish(recorded["fail"], age=400),
@@ -128,21 +127,24 @@ def test_only_unneeded_passes_are_skipped(nights, recorded):
         publish(recorded["pass"], age=403, branch="release/1"),
         publish(recorded["pass"], age=404, cluster="east"),
     }
-    assert pull_into("job", "--passes-since", "30d", "--commit", "0000064AB") == {*nights[:60], nights[63], *needed}
-    assert pull_into("job", "--passes-since", "365d") == {*nights, *needed}
+    assert pull_into("job", "--passes-since", "300h", "--commit", "0000064AB") == {*nights[:12], nights[63], *needed}
+    assert [invocation_of(name) for name in FolderStore(Path("job/artifacts")).names("runs")] == [nights[63]]
+    assert command("history", "verify", "--history", "job").code == 0
+    assert pull_into("job") == {*nights, *needed}
+    assert len(FolderStore(Path("job/artifacts")).names("runs")) == len(nights) + len(needed)
 
 
-def test_invalidated_passes_are_replaced(nights, recorded):
-    """An old failure does not move up into the newest results that notifications read."""
-    publish(recorded["fail"], age=400)
-    pull_into("full")
-    with open_test_history(Path("full")) as full:
-        for name in (nights[3], nights[45], nights[60]):
-            full.mark(full.invocation(name)[1][0].runs[0].run, counts=False, reason="bad disk", by="jo")
-        push(full, FolderStore(Path("remote")))
-        assert nights[-1] not in pull_into("job", "--passes-since", "30d")
-        with open_test_history(Path("job")) as job:
-            assert job.results(ResultQuery(newest=TOTAL_RESULT_LIMIT)) == full.results(ResultQuery(newest=TOTAL_RESULT_LIMIT))
+def test_a_failing_line_gets_its_whole_streak(nights, recorded):
+    """Notifications read 60 results, and a gap in them would name a wrong first bad commit."""
+    failed = publish(recorded["fail"], age=0, commit="new")
+    assert pull_into("job", "--passes-since", "11d", "--commit", "new") == {failed, *nights[:59]}
+
+
+def test_old_failures_are_bounded(nights, recorded):
+    """Only ten old failures of one kind are pulled, unless they are close to the build's own first result."""
+    failed = [publish(recorded["fail"], age=100 + day, commit=f"old-{day}") for day in range(12)]
+    assert pull_into("job", "--passes-since", "11d", "--commit", "new") & set(failed) == set(failed[:10])
+    assert pull_into("job", "--passes-since", "11d", "--commit", "old-0") >= set(failed)
 
 
 @pytest.mark.parametrize("crash_is_pushed", [True, False])
@@ -160,20 +162,12 @@ def test_recovered_state_of_a_crash_is_not_skipped(nights, recorded, crash_is_pu
         assert {one.verdict for one in job.invocations()} == {"pass"}
 
 
-def test_passes_without_markers_are_pulled_until_a_push_adds_them(nights):
-    """The markers of another version do not count."""
-    next(Path("remote/passes").iterdir()).rename("remote/passes/00000000")
+def test_bundles_without_records_are_pulled_until_a_push_adds_them(nights):
+    """A remote of an earlier release opens whole, and the first push migrates it."""
+    shutil.rmtree("remote/records")
     assert pull_into("first", "--passes-since", "1h") == set(nights)
     assert command("history", "push", "remote", "--history", "first").code == 0
-    assert pull_into("second", "--passes-since", "1h") == set(nights[:30])
-
-
-@pytest.mark.parametrize("content", [b"[]", b"\xff"])
-def test_damaged_markers_skip_nothing(nights, content):
-    """A marker whose content does not match its name is ignored."""
-    for marker in Path("remote/passes").rglob("*.json"):
-        marker.write_bytes(content)
-    assert pull_into("job", "--passes-since", "30d") == set(nights)
+    assert pull_into("second", "--passes-since", "1h") == set(nights[:10])
 
 
 def test_no_logs_does_not_read_log_archives(recorded, tmp_path, monkeypatch):
@@ -224,15 +218,15 @@ def test_partial_and_full_pulls_give_the_same_decisions(nights, recorded, seed):
 
 def test_enough_results_are_pulled_for_every_reader():
     """The history cannot import the limits of the gate and the notifications, so it repeats them."""
-    assert max(TOTAL_RESULT_LIMIT, BRANCH_RESULT_LIMIT) <= old_passes.NEWEST_RESULTS
-    assert stored_records._MAX_SEARCHED <= old_passes.NEWEST_ON_BRANCH
-    assert sources._RECENT_COMMITS <= old_passes.NEWEST_COMMITS
+    assert max(TOTAL_RESULT_LIMIT, BRANCH_RESULT_LIMIT) <= partial_pull.STREAK_LENGTH
+    assert sources.MAX_OLD_FAILURES <= partial_pull.LAST_RESULTS
+    assert sources.LOOKBACK.ns <= partial_pull.FAILURE_PERIOD_NS
 
 
 @pytest.mark.parametrize(
     ("requirement", "exercised", "window"),
     [
-        ({}, "7d", "30d"),
+        ({}, "7d", "11d"),
         ({}, "365d", None),
         ({}, "90d", "91d"),
         ({"fresh": Duration.parse("45d")}, "7d", "46d"),

@@ -20,7 +20,6 @@ from history_builder import (
     simulate_crash,
     write_results_dir,
 )
-from meshkit_chaos.history.retention_rules import RetentionDecision
 from msgspec import structs
 from postgres_server import run_postgres
 from test_history_database import schema_differences
@@ -29,13 +28,12 @@ from test_history_reading import SCENARIOS
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history import index_locks_and_writes
+from meshkit_chaos.history.bundle_evaluation import evaluate_evidence
 from meshkit_chaos.history.changed_invocation_tracking import changed_since
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.database import open_postgres
 from meshkit_chaos.history.index_reader import load_invocation
 from meshkit_chaos.history.optional_table_creation import OPTIONAL_TABLES
-from meshkit_chaos.history.result_import_and_storage import evaluate_evidence
-from meshkit_chaos.history.retention_cleanup import prune_invocations
 from meshkit_chaos.history.run_invalidations import Mark
 from meshkit_chaos.history.storage_url_opener import open_history_at
 
@@ -138,9 +136,8 @@ def test_a_lease_has_one_holder(location: str, tmp_path: Path) -> None:
     check_lease_exclusivity(location, tmp_path)
 
 
-@pytest.mark.parametrize("act", ["grows", "is pruned"])
-def test_invalidation_survives_a_concurrent_update_or_prune(location: str, tmp_path: Path, act: str) -> None:
-    """A run that is invalidated while its invocation is rewritten or pruned stays invalidated, and nothing deadlocks."""
+def test_invalidation_survives_a_concurrent_update(location: str, tmp_path: Path) -> None:
+    """A run that is invalidated while its invocation is rewritten stays invalidated, and nothing deadlocks."""
     whole = evidence_of()
     with (
         open_history_at(location, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history,
@@ -154,15 +151,9 @@ def test_invalidation_survives_a_concurrent_update_or_prune(location: str, tmp_p
             marks.append(pool.submit(history.mark, run, counts=False, reason="wrong build", by="sre"))
             wait({marks[0]}, timeout=1)  # until it blocks on our lock or finishes
 
-        if act == "grows":
-            assert history.add(write_results_dir(whole, tmp_path / "after"), hook=mark_meanwhile).status == "grew"
-        else:
-            with history.database.writing() as connection:
-                index_locks_and_writes.lock_marks_shared(connection)
-                index_locks_and_writes.prune(connection, history.invocations()[0].invocation, at=START)
-                mark_meanwhile()
+        assert history.add(write_results_dir(whole, tmp_path / "after"), hook=mark_meanwhile).status == "grew"
         assert marks[0].result(timeout=300).run == run
-        assert history.add(write_results_dir(whole, tmp_path / "again")).status == ("known" if act == "grows" else "new")
+        assert history.add(write_results_dir(whole, tmp_path / "again")).status == "known"
         assert [one.invalidated for result in all_results(history) for one in result.runs if one.run == run] == ["wrong build"]
 
 
@@ -207,18 +198,3 @@ def test_unprivileged_user_can_use_an_older_index(location: str, tmp_path: Path)
         connection.exec_driver_sql("DROP OWNED BY few")
         connection.exec_driver_sql("DROP ROLE few")
     own.close()
-
-
-def test_prune_can_exceed_the_servers_lock_limit(tmp_path: Path) -> None:
-    """A prune can remove more invocations than the server has locks, by default a few months' worth for two
-    hundred clusters.
-    """
-    small = run_postgres(max_connections=10, max_locks_per_transaction=10)
-    with small as url, open_history_at(url, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
-        history.add(write_results_dir(evidence_of(), tmp_path / "out"))
-        (known,) = history.invocations()
-        names = {known.invocation, *map(str, range(2000))}
-        prune_invocations(
-            history, (RetentionDecision(invocation=structs.replace(known, invocation=name), kept="") for name in names)
-        )
-        assert (history.invocations(), history.pruned_invocations()) == ((), names)

@@ -116,11 +116,11 @@ def test_pull_can_be_limited_by_time(tmp_path: Path) -> None:
 
 
 def test_pull_rejects_an_altered_bundle_and_imports_the_rest(tmp_path: Path) -> None:
-    """An altered bundle is rejected by name on every pull, and the other two bundles are imported."""
+    """An altered bundle is rejected by name on every pull, and all three results are imported from their records."""
     push_history(create_history(tmp_path / "here", 1, 2, 3), str(tmp_path / "share"))
     altered = sorted((tmp_path / "share").rglob("*.tar.gz"))[1]
     altered.write_bytes(altered.read_bytes()[:-20] + bytes(20))
-    for arrived in (2, 0):
+    for arrived in (3, 0):
         moved = pull_history(tmp_path / "there", str(tmp_path / "share"))
         assert moved.invocations == arrived
         assert [name.rpartition("/")[2] for name, _ in moved.refused] == [altered.name]

@@ -1,133 +1,85 @@
-"""Tests of the retention rules on plain values: which invocations are pruned, which are kept, and why."""
+"""``history prune`` drops old bundles from every kind of history, and keeps their results for ever."""
 
 from __future__ import annotations
 
-from hypothesis import given
-from hypothesis import strategies as st
-from meshkit_chaos.history.retention_rules import BaselineRetention, RetentionRules, decide_retention
-from test_history_reading import past_invocations
+import json
+import subprocess
+from pathlib import Path
 
-from meshkit_chaos.history.data_model import PastInvocation, PastScenario
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.slo import Duration
+import pytest
+from history_builder import SECOND, TWO_SCENARIOS, add_invocation, all_results, evidence_of, open_test_history
+from in_process_cli import command
 
-DAY = 86_400 * 10**9
-NOW = 1000 * DAY
-RULES = RetentionRules(keep=Duration(90 * DAY), keep_failing=Duration(365 * DAY), keep_last=2)
-Pair = tuple[PastInvocation, PastScenario]
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.history.storage_url_opener import open_remote_store
 
-
-def past_result(name: str, days: int, verdict: VerdictName = "pass", subject: dict[str, str] | None = None) -> Pair:
-    """Build an invocation with one scenario that ran ``days`` days ago."""
-    at, about = NOW - days * DAY, subject or {}
-    invocation = PastInvocation(
-        invocation=name, at=at, subject=about, verdict=verdict, environment="clean", sentence="", tool="", file_digest="",
-        announced=("s",),
-    )  # fmt: skip
-    scenario = PastScenario(
-        invocation=name, scenario="s", title="", verdict=verdict, sentence="", at=at, subject=about, environment="clean",
-        environment_class="lab",
-    )  # fmt: skip
-    return invocation, scenario
+DAY = 86_400 * SECOND
 
 
-def retention_reasons(pasts: list[Pair], rules: RetentionRules = RULES) -> dict[str, str]:
-    """Return why each expired invocation is kept, by id. An empty reason means that it is pruned."""
-    newest = sorted(pasts, key=lambda pair: -pair[0].at)
-    decisions = decide_retention([one for one, _ in newest], [one for _, one in newest], rules, now=NOW)
-    return {fate.invocation.invocation: fate.kept for fate in decisions}
+@pytest.fixture
+def history(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with open_test_history(Path("chaos-history")) as opened:
+        yield opened
 
 
-def test_recent_passes_and_older_failures_are_kept() -> None:
-    """Passes are pruned after 90 days, and all other verdicts after a year."""
-    pasts = [past_result(f"new-{day}", day) for day in (1, 2, 3)]
-    pasts += [
-        past_result("pass", 91),
-        past_result("fail", 91, "fail"),
-        past_result("old fail", 366, "fail"),
-        past_result("invalid", 300, "invalid"),
-    ]
-    assert retention_reasons(pasts) == {"pass": "", "old fail": ""}
+def add(history, days, text=None, **labels):
+    return add_invocation(history, evidence_of(text), at=SystemClock().wall_ns() - days * DAY, **labels)
 
 
-def test_last_passing_result_is_kept() -> None:
-    """The last passing result, which the gate reports as last good, is kept at any age, with that reason."""
-    pasts = [past_result(f"bad-{day}", day, "fail") for day in (1, 2, 3)] + [
-        past_result("good", 500),
-        past_result("older good", 501),
-    ]
-    assert retention_reasons(pasts) == {"good": "the last passing result of s", "older good": ""}
+def prune(*words):
+    done = command("history", "prune", *words, "--format=json")
+    assert done.code == 0, done.err
+    return {one["invocation"] for one in json.loads(done.out)["invocations"] if one["goes"]}
 
 
-def test_newest_results_of_a_scenario_are_kept() -> None:
-    """A scenario that rarely runs keeps its newest results."""
-    assert retention_reasons([past_result("a", 500), past_result("b", 600), past_result("c", 700)]) == {
-        "a": "one of the last 2 results of s",
-        "b": "one of the last 2 results of s",
-        "c": "",
-    }
+def test_failures_are_kept_longer_than_passes(history):
+    """By default, the bundle of a pass is dropped after 90 days, and any other after a year."""
+    add(history, 89), add(history, 364, TWO_SCENARIOS)
+    assert {add(history, 91), add(history, 366, TWO_SCENARIOS)} == prune("--keep-last=0")
+    assert len(history.store.names("runs")) == 4, "nothing is dropped without --yes"
 
 
-def test_results_with_a_listed_subject_are_kept() -> None:
-    """``keep_subjects`` keeps the releases that baselines are made of."""
-    rules = RetentionRules(
-        keep=RULES.keep, keep_failing=RULES.keep_failing, keep_last=0, keep_subjects={"version": "", "branch": "main"}
-    )
-    pasts = [
-        past_result("newer", 1),
-        past_result("release", 500, subject={"version": "1"}),
-        past_result("other", 500, subject={"branch": "x"}),
-    ]
-    assert retention_reasons(pasts, rules) == {"release": "its subject has version=1", "other": ""}
+def test_last_and_labelled_bundles_are_kept(history):
+    """Each cluster keeps its newest bundles, but a cluster name that was used only once keeps nothing."""
+    add(history, 1, cluster="us"), add(history, 400, cluster="eu"), add(history, 402, cluster="eu", version="1")
+    going = {add(history, 401, cluster="eu"), add(history, 403, cluster="kind-7")}
+    assert prune("--keep-last=1", "--keep-subject=version") == going
 
 
-def test_baseline_runs_are_kept(golden) -> None:
-    """Exactly the runs of a current or future baseline are kept at any age. Inconclusive runs are not part of a baseline."""
-    frozen = BaselineRetention(subject={"branch": "main"}, before=NOW - 450 * DAY, newest=2)
-    rules = RetentionRules(keep=RULES.keep, keep_failing=RULES.keep, keep_last=0, compared=frozen)
-    main = {"branch": "main"}
-    pasts = [past_result("newest", 1), past_result("later", 400, subject=main), past_result("x", 500, subject={"branch": "x"})]
-    pasts += [past_result(f"base-{day}", day, subject=main) for day in (500, 510, 520)]
-    pasts += [past_result("nothing", 501, "inconclusive", subject=main), past_result("bad", 505, "fail", subject=main)]
-    reasons = retention_reasons(pasts, rules)
-    assert {name for name, why in reasons.items() if why} == {"base-500", "bad"}
-    assert reasons["bad"] == golden
+@pytest.mark.parametrize("remote", ["share", "git:share.git"])
+def test_dropped_bundles_keep_their_results_and_do_not_return(history, remote):
+    """Results survive a prune, a rebuild and a pull, and neither a push nor a pull brings the bundles back."""
+    subprocess.run(["git", "init", "--quiet", "--bare", "share.git"], check=True)
+    new, old = add(history, 1), {add(history, 400, TWO_SCENARIOS), add(history, 401)}
+    before = all_results(history)
+    assert command("history", "push", remote).code == 0
+    assert prune(remote, "--keep-last=0", "--yes") == old
+    assert command("history", "push", remote).code == 0
+    with open_remote_store(remote) as store:
+        assert [name for name in store.names() if name.startswith("runs/")] == [history.bundle_of(new)]
+    assert prune("--keep-last=0", "--yes") == old
+    for words in (("pull", remote), ("verify",), ("rebuild",), ("verify",)):
+        assert [command("history", *words, f"--history={name}").code for name in ("chaos-history", "other")] == [0, 0]
+    with open_test_history(Path("other")) as other:
+        assert all_results(other) == all_results(history) == before
+        assert other.store.names("runs") == history.store.names("runs") == {history.bundle_of(new)}
 
 
-@given(past_invocations(), st.integers(0, 3), st.integers(0, 6))
-def test_every_scenario_keeps_its_last_good_result(
-    pasts: list[tuple[PastInvocation, tuple[PastScenario, ...]]], last: int, age: int
-) -> None:
-    """For any rules and history, the newest valid pass of each scenario and environment class is kept."""
-    invocations = sorted((one for one, _ in pasts), key=lambda one: (one.at, one.invocation), reverse=True)
-    order = [one.invocation for one in invocations]
-    results = sorted((one for _, scenarios in pasts for one in scenarios), key=lambda one: order.index(one.invocation))
-    rules = RetentionRules(keep=Duration(age), keep_failing=Duration(age), keep_last=last)
-    gone = {fate.invocation.invocation for fate in decide_retention(invocations, results, rules, now=10) if not fate.kept}
-    good: dict[tuple[str, str], str] = {}
-    for one in results:
-        if one.verdict == "pass" and one.counts:
-            good.setdefault((one.scenario, one.environment_class), one.invocation)
-    assert not gone & set(good.values())
+def test_bundle_without_a_record_gets_one_before_it_is_dropped(history):
+    """A history of an earlier release has no records, and loses no result when its index is rebuilt after a prune."""
+    old = add(history, 400, TWO_SCENARIOS)
+    before = all_results(history)
+    history.store.change(dict.fromkeys(history.store.names("records")))
+    assert prune("--yes") == {old}
+    assert command("history", "rebuild", "--history=new", "--artifacts=chaos-history/artifacts").code == 0
+    with open_test_history(Path("new")) as rebuilt:
+        assert all_results(rebuilt) == before
 
 
-def test_each_cluster_keeps_its_own_last_results() -> None:
-    """Each cluster keeps its newest results and its last pass, but a cluster name that was used only once keeps nothing."""
-    pasts = [past_result(f"us-{day}", day, subject={"cluster": "us"}) for day in (1, 2)]
-    pasts += [past_result(f"bad-{day}", day, "fail", {"cluster": "eu"}) for day in (3, 400)]
-    pasts += [past_result("good", 500, subject={"cluster": "eu"}), past_result("once", 501, subject={"cluster": "kind-7"})]
-    assert retention_reasons(pasts) == {
-        "bad-400": "one of the last 2 results of s in eu",
-        "good": "the last passing result of s in eu",
-        "once": "",
-    }
-
-
-def test_the_baseline_of_each_compared_cluster_stays(golden) -> None:
-    """A cluster's baseline is kept, although other clusters have newer results."""
-    compared = BaselineRetention(subject={}, before=NOW - 450 * DAY, newest=1, clusters={"eu": 1})
-    rules = RetentionRules(keep=RULES.keep, keep_failing=RULES.keep, keep_last=0, compared=compared)
-    days = ((1, "eu"), (500, "us"), (501, "eu"), (502, "eu"))
-    kept = retention_reasons([past_result(str(day), day, subject={"cluster": name}) for day, name in days], rules)
-    assert kept["502"] == ""
-    assert kept["501"] == golden
+def test_pruned_history_moves_to_a_new_remote(history):
+    """The new remote gets the records and the markers, so its readers do not take the dropped bundles for lost."""
+    add(history, 400, TWO_SCENARIOS)
+    prune("--yes")
+    assert (command("history", "push", "share").code, command("history", "pull", "share", "--history=other").code) == (0, 0)
+    assert command("history", "verify", "--history=other").code == 0

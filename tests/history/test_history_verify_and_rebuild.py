@@ -8,22 +8,29 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from history_builder import START, all_results, evidence_of, make_variant, open_test_history, simulate_crash, write_results_dir
-from meshkit_chaos.history.retention_rules import RetentionRules
+from history_builder import (
+    START,
+    all_results,
+    evidence_of,
+    make_variant,
+    open_test_history,
+    prune_history,
+    simulate_crash,
+    write_results_dir,
+)
+from msgspec import structs
 
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.remote_pull import pull
-from meshkit_chaos.history.remote_push import TransferReport, push
+from meshkit_chaos.history.invocation_records import encode_record
 from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.retention_cleanup import plan_prune, prune_invocations
 from meshkit_chaos.history.run_invalidations import is_mark
+from meshkit_chaos.history.stored_files import StoredFiles
 from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.report.verdict_json import encode_verdict
-from meshkit_chaos.slo import Duration
 from unpacking import untar
 
 
@@ -132,7 +139,7 @@ def test_lost_and_altered_files_are_found(tmp_path: Path) -> None:
         files[document].write_bytes(b"{}")
         problems = dict(verify_history(history).problems)
         assert {bundles[0], bundles[1], mark} <= problems.keys()
-        assert any("file was altered" in why for why in problems.values())
+        assert document in problems
 
 
 def test_index_is_rebuilt_from_the_artifacts_alone(tmp_path: Path) -> None:
@@ -154,40 +161,10 @@ def test_rebuild_drops_no_evidence(tmp_path: Path, golden) -> None:
     with open_test_history(tmp_path / "h") as history:
         fill_history(history, tmp_path)
         before = all_results(history)
-        history.store.remove(max(history.bundles().values()))
+        history.store.change({max(history.bundles().values()): None})
         rebuilt = rebuild_index(history)
         assert all_results(history) == before
         assert [why for _, why in rebuilt.problems] == golden
-
-
-class _Killed(Exception):
-    """The simulated death of the process."""
-
-
-class _StoreKilledOnRemove(FolderStore):
-    """A store that simulates a kill before it removes the first file."""
-
-    def remove(self, name: str) -> None:
-        raise _Killed(name)
-
-
-def test_killed_prune_is_completed_by_the_next_one(tmp_path: Path) -> None:
-    """Files left by a killed prune pass verification, are not revived by a rebuild, and are removed by the next prune."""
-    clock = ManualClock(wall_ns=START + 400 * 86_400 * 10**9)
-    rules = RetentionRules(keep=Duration.parse("1d"), keep_failing=Duration.parse("1d"), keep_last=1)
-    with open_test_history(tmp_path / "h", clock=clock) as history:
-        fill_history(history, tmp_path)
-        expired = [fate for fate in plan_prune(history, rules) if not fate.kept]
-        with pytest.raises(_Killed):
-            prune_invocations(History(history.database, _StoreKilledOnRemove(tmp_path / "h" / "artifacts"), clock), expired)
-        assert verify_history(history).problems == ()
-        assert rebuild_index(history, documents=fake_reports).problems == ()
-        assert len(history.invocations()) == 2
-        assert prune_invocations(history, []) == 3
-        assert verify_history(history).problems == ()
-        assert history.add(tmp_path / "out-1").status == "new"
-        assert prune_invocations(history, []) == 0, "what was brought by hand is not among what was pruned"
-        assert verify_history(history).problems == ()
 
 
 class _StoreWithConcurrentPrune(FolderStore):
@@ -206,32 +183,23 @@ class _StoreWithConcurrentPrune(FolderStore):
 
 
 def test_concurrent_prune_does_not_delete_a_writers_files(tmp_path: Path) -> None:
-    """A pruned invocation that is imported again while another prune runs has all its files afterwards."""
+    """An invocation that is imported while a prune runs has all its files afterwards."""
     clock = ManualClock(wall_ns=START + 400 * 86_400 * 10**9)
-    rules = RetentionRules(keep=Duration.parse("1d"), keep_failing=Duration.parse("1d"), keep_last=1)
     with open_test_history(tmp_path / "h", clock=clock) as history, open_test_history(tmp_path / "h", clock=clock) as other:
         fill_history(history, tmp_path)
-        prune_invocations(history, [fate for fate in plan_prune(history, rules) if not fate.kept])
-        store = _StoreWithConcurrentPrune(tmp_path / "h" / "artifacts", lambda: prune_invocations(other, []))
-        assert History(history.database, store, clock).add(tmp_path / "out-1", documents=fake_reports).status == "new"
+        prune_history(history)
+        out = write_results_dir(make_variant(evidence_of(), 399 * 86_400), tmp_path / "new")
+        store = _StoreWithConcurrentPrune(tmp_path / "h" / "artifacts", lambda: prune_history(other, "365d"))
+        assert History(history.database, store, clock).add(out, documents=fake_reports).status == "new"
         assert verify_history(history).problems == ()
 
 
-def test_pruned_invocations_are_not_pulled_again(tmp_path: Path) -> None:
-    """Pruning removes the rows and files of old invocations, keeps the last pass, and a pull does not bring the others back."""
-    clock = ManualClock(wall_ns=START + 400 * 86_400 * 10**9)
-    share = FolderStore(tmp_path / "share")
-    rules = RetentionRules(keep=Duration.parse("1d"), keep_failing=Duration.parse("1d"), keep_last=1)
-    with open_test_history(tmp_path / "h", clock=clock) as history:
-        fill_history(history, tmp_path)
-        push(history, share)
-        decisions = plan_prune(history, rules)
-        kept = {fate.kept for fate in decisions}
-        assert kept == {"one of the last 1 results of leader-killed", "the last passing result of leader-killed", ""}
-        files = prune_invocations(history, [fate for fate in decisions if not fate.kept])
-        assert files == 3, "its bundle, an earlier state of it, and its document"
-        assert len(history.invocations()) == 2
-        assert verify_history(history).problems == ()
-        assert pull(history, share) == TransferReport()
-        assert len(history.invocations()) == 2
-        assert history.add(tmp_path / "out-1").status == "new", "brought by hand it is wanted again"
+def test_record_is_checked_against_its_bundle(tmp_path: Path) -> None:
+    """A record with other facts than its bundle is a problem, and a rebuild writes it again."""
+    with open_test_history(tmp_path / "h") as history:
+        added = history.add(write_results_dir(evidence_of(), tmp_path / "out"))
+        record = StoredFiles.list_results(history.store).read_record(added.bundle)
+        forged = structs.replace(record, invocation=structs.replace(record.invocation, subject={"version": "2"}))
+        history.store.change({record.name: encode_record(forged)})
+        assert [name for name, _ in verify_history(history).problems] == [added.bundle]
+        assert rebuild_index(history).problems == verify_history(history).problems == ()

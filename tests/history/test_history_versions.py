@@ -102,10 +102,6 @@ def test_updates_and_prunes_of_one_version_hold_for_the_other(location: str, tmp
         assert (all_results(history), history.pruned_failures()) == ((), ())
         history.add(after)
         assert [one.was for one in all_results(history)] == ["leader-crashed"]
-        run_with_version(ROOT / "src", tmp_path, location, "history", "prune", *rules)
-        assert [one.verdict for one in history.pruned_failures()] == ["fail"]
-        run_with_version(first, tmp_path, location, "history", "import", str(after))
-        assert history.pruned_failures() == ()
 
 
 def test_both_versions_notify_each_cause_once(location: str, tmp_path: Path, first: Path) -> None:
@@ -124,7 +120,7 @@ def test_both_versions_notify_each_cause_once(location: str, tmp_path: Path, fir
 
 
 @pytest.mark.parametrize("scheme", ["", "git:"])
-def test_first_release_shares_a_remote_with_pass_markers(first: Path, tmp_path: Path, scheme: str) -> None:
+def test_first_release_shares_a_remote_with_records(first: Path, tmp_path: Path, scheme: str) -> None:
     """Each version pushes a pass, and pulls the other's without errors."""
     if scheme:
         subprocess.run(["git", "init", "--quiet", "--bare", tmp_path / "remote"], check=True)

@@ -10,9 +10,9 @@ from history_builder import evidence_of, make_variant, open_test_history, write_
 from msgspec import structs
 from scripted_channel import make_action
 
+from meshkit_chaos.history.bundle_evaluation import evaluate_evidence
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.evidence_archives import collect_evidence
-from meshkit_chaos.history.result_import_and_storage import evaluate_evidence
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.outbox import Outbox, load_deliveries
 from meshkit_chaos.notify.result_import_and_enqueue import (

@@ -88,7 +88,7 @@ class HistoryCheck:
                 f"the history index is missing {len(self._bundles)} invocations that are stored in {self._store.where}",
                 _REBUILD,
             )
-        subject = sources.subject
+        subject, counts_nights = sources.subject, any(one.failures is not None for one in sources.policy.requirements)
         for name in self._bundles:
             if (record := self._files.load_record(name)) is None:
                 yield f"the history is damaged: {UNKNOWN_RESULT}: {name}", _REPAIR
@@ -96,7 +96,7 @@ class HistoryCheck:
                 where = f"{result.scenario}: {result.verdict}, invocation {result.invocation}"
                 if result.verdict != "pass" and (subject.tested_by(result) or subject.is_named_by_failure(result)):
                     yield f"the history index is missing a result of this build ({where})", _REBUILD
-                if result.verdict == "fail":
+                if result.verdict == "fail" and (counts_nights or any(run.spread for run in result.runs)):
                     yield f"the history index is missing a failure that may also count against this build ({where})", _REBUILD
 
 

@@ -156,7 +156,16 @@ class _Importer:
         self.downloaded.append(name)
 
     def _add_records(self, records: Sequence[InvocationRecord]) -> None:
-        changed = self._history.add_records(records) if records else []
+        try:
+            changed = self._history.add_records(records) if records else []
+        except HistoryAway:
+            raise
+        except HistoryProblem as problem:  # such as a run that two invocations claim; the gate finds what is not indexed
+            if len(records) == 1:
+                self.rejected.append((records[0].name, problem.message))
+            for one in records if len(records) > 1 else ():
+                self._add_records([one])
+            return
         self.added += (one.name for one in records if one.invocation.invocation in changed)
 
     def _download(self, names: Iterable[str]) -> Iterator[tuple[str, bytes]]:

@@ -72,7 +72,7 @@ def push(history: History, remote: FileStore) -> TransferReport:
         others = read_files(remote, [name for name in batch if name not in new])
         if intact := {name: batch[name] for name, data in others if find_damage(name, data)}:
             remote.change(intact)
-        sent += new
+        sent += (name for name in new if not ((record := parse_record_name(name)) and record.bundle in theirs.known))
         repaired += intact
     return TransferReport.count(sent, rejected, repaired)
 

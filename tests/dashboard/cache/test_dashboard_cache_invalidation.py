@@ -111,7 +111,7 @@ class CacheHarness:
             if act.what == "ingest":
                 index_locks_and_writes.put_invocation(connection, *build_ingested_invocation(act), bundle="b")
             elif act.what == "prune":
-                index_locks_and_writes.prune(connection, f"I{act.which}", at=NOW)
+                index_locks_and_writes.delete_invocation(connection, f"I{act.which}")
             elif act.what == "deliver":
                 connection.exec_driver_sql("INSERT INTO rates VALUES ('b', '', 1, 1) ON CONFLICT (bucket) DO NOTHING")
             else:
