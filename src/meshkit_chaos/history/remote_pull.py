@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
-from meshkit_chaos.errors import ChaosError, PluginError
+from meshkit_chaos.errors import ChaosError, HistoryProblem, PluginError
 from meshkit_chaos.history.announcement_files import announced_commit_key
 from meshkit_chaos.history.bundle_evaluation import DocumentRenderer, no_documents, read_bundle
 from meshkit_chaos.history.evidence_archives import parse_bundle_name
