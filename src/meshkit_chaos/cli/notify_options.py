@@ -52,13 +52,14 @@ WAIT = click.option(
     help="How long to keep retrying messages that are not delivered immediately.",
 )
 
+DEFAULT_LEASE: Final = "30s"
+"""With a tracker's default ``lag``, this is shorter than the default wait, so a job can finish a killed job's message."""
 LEASE = click.option(
     "--lease",
-    default="3m",
+    default=DEFAULT_LEASE,
     show_default=True,
     metavar="DURATION",
-    help="Assume that another process has crashed if it is still sending a message after DURATION, and check in the channel "
-    "whether the message arrived.",
+    help="If this process is killed while it sends a message, let other processes take over the message after DURATION.",
 )
 
 

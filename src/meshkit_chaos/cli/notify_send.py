@@ -10,6 +10,7 @@ import click
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.notify_options import (
     DECISION,
+    DEFAULT_LEASE,
     EXIT_UNDELIVERED,
     LEASE,
     OVERRIDES_OPTION,
@@ -95,12 +96,18 @@ def send_command(
 
 
 def _flush_outbox(
-    history: History, routes_file: RoutesFile, decided: EnqueueResult, *, wait: str, lease: str = "3m", output_format: str
+    history: History,
+    routes_file: RoutesFile,
+    decided: EnqueueResult,
+    *,
+    wait: str,
+    lease: str = DEFAULT_LEASE,
+    output_format: str,
 ) -> int:
     """Send the pending notifications and report the outcome. Return exit code 0 if all due ones were delivered, or else 2.
 
     ``decided`` holds the notifications that were just queued. ``wait`` is how long to keep retrying, and ``lease`` is the time
-    after which another sending process is assumed to have crashed.
+    after which other processes take over a message if this one is killed.
     """
     from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
 

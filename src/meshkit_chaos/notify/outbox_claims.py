@@ -2,8 +2,8 @@
 
 ``claim`` takes the oldest row of a thread that is due and within the rate limits. The state ``sending`` is committed before
 anything is sent, so a worker that finds such a row after its lease has expired knows that the message may have arrived.
-``record_outcome`` stores the outcome unless another worker has claimed the row in the meantime. A successful delivery is always
-stored.
+A live worker keeps its lease with ``renew``. ``record_outcome`` stores the outcome unless another worker has claimed the row in
+the meantime. A successful delivery is always stored.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ _DUE: Final = """
     SELECT * FROM outbox WHERE channel = :channel AND state IN :open
     AND CASE state WHEN 'sending' THEN claimed_until ELSE not_before END <= :now"""
 _WAITING: Final = """
-    SELECT state, CASE state WHEN 'sending' THEN claimed_until ELSE not_before END FROM outbox
+    SELECT state = 'sending' OR worker <> '', CASE state WHEN 'sending' THEN claimed_until ELSE not_before END FROM outbox
     WHERE channel = :channel AND state IN :open AND not_before < :held"""
 _FIRST_IN_THREAD: Final = """
     AND NOT EXISTS (
@@ -56,6 +56,8 @@ _FIRST_IN_THREAD: Final = """
     )"""
 """A condition that no earlier row of the thread is unfinished, except for untried rows that are not due yet."""
 _MOST_URGENT: Final = " ORDER BY occasion <> 'environment-dirty', position, key LIMIT 1"
+_EXTEND_CLAIMS: Final = """
+    UPDATE outbox SET claimed_until = :until, revision = revision + 1 WHERE channel = :channel AND state = 'sending'"""
 _BY_KEY: Final = "SELECT * FROM outbox WHERE key = :key"
 _DELIVERED: Final = """
     SELECT * FROM outbox WHERE channel = :channel AND thread = :thread AND state = 'delivered' ORDER BY position, key"""
@@ -122,29 +124,43 @@ class ClaimQueue:
         self._rng = rng
         self._now = now
         self._redact = redact
+        self._was_cut_off = False
 
     def claim(self, worker: str) -> Claim | Wait | None:
         """Claim the next due outbox row for a worker, or return when to try again.
 
         Returns None if no rows remain except those that are held for a user. Raises HistoryProblem.
         """
+        was_cut_off, self._was_cut_off = self._was_cut_off, True
         with self._database.writing() as connection:
             now = self._now(connection)
-            query = (
-                _DUE
-                + _FIRST_IN_THREAD
-                + _MOST_URGENT
-                + portable_sql_execution.locking_clause(connection, "FOR UPDATE SKIP LOCKED")
-            )
-            while due := portable_sql_execution.fetch_rows(
-                connection, query, channel=self._traits.channel, open=OPEN_STATES, now=now
-            ):
-                (row,) = due
-                if self._held(connection, row):
-                    continue
-                until = rate_limits.acquire(connection, self._traits.rates, channel_bucket=self._traits.bucket, now=now)
-                return Wait(until=until, at=now) if until else self._take_row(connection, row, worker=worker, now=now)
-            return self._next_wait(connection, now)
+            if was_cut_off:  # no worker can renew its lease during a database outage
+                until = now + self._policy.lease.ns
+                portable_sql_execution.execute(connection, _EXTEND_CLAIMS, channel=self._traits.channel, until=until)
+            claim = self._claim_next(connection, worker, now)
+        self._was_cut_off = False
+        return claim
+
+    def _claim_next(self, connection: Connection, worker: str, now: int) -> Claim | Wait | None:
+        query = _DUE + _FIRST_IN_THREAD + _MOST_URGENT
+        query += portable_sql_execution.locking_clause(connection, "FOR UPDATE SKIP LOCKED")
+        while due := portable_sql_execution.fetch_rows(
+            connection, query, channel=self._traits.channel, open=OPEN_STATES, now=now
+        ):
+            (row,) = due
+            if self._held(connection, row):
+                continue
+            until = rate_limits.acquire(connection, self._traits.rates, channel_bucket=self._traits.bucket, now=now)
+            return Wait(until=until, at=now) if until else self._take_row(connection, row, worker=worker, now=now)
+        return self._next_wait(connection, now)
+
+    def renew(self, claim: Claim) -> None:
+        """Start a claim's lease again, unless another worker has taken the row. Raises HistoryProblem."""
+        with self._database.writing() as connection:
+            row = _fetch_row(connection, claim.delivery.action.key, locked=True)
+            if _is_claimed(row, claim):
+                lease_end = "claimed_until" if claim.do == "send" else "not_before"
+                self._update_row(connection, row["key"], **{lease_end: self._now(connection) + self._policy.lease.ns})
 
     def _held(self, connection: Connection, row: Row) -> bool:
         """Put an outbox row on hold for a user to decide, if its worker died while sending it. Return whether it did so.
@@ -184,7 +200,7 @@ class ClaimQueue:
             connection, _WAITING + _FIRST_IN_THREAD, channel=self._traits.channel, open=OPEN_STATES, now=now, held=HELD
         )
         soon = now + POLL_INTERVAL_NS  # another worker has the row, or is about to take it
-        times = [soon if at <= now else min(at, soon) if state == "sending" else at for state, at in waiting]
+        times = [soon if at <= now else min(at, soon) if is_claimed else at for is_claimed, at in waiting]
         return Wait(until=min(times), at=now) if times else None
 
     def record_outcome(self, claim: Claim, outcome: SendOutcome | LookupResult) -> Delivery:
@@ -192,10 +208,9 @@ class ClaimQueue:
         with self._database.writing() as connection:
             now = self._now(connection)
             row = _fetch_row(connection, claim.delivery.action.key, locked=True)
-            ours = row["worker"] == claim.worker and row["state"] in ("sending", "ambiguous")
             if isinstance(outcome, RetryLater) and outcome.everybody:
                 self._pause_channel(connection, outcome, now=now, attempts=row["attempts"])
-            if ours or (isinstance(outcome, Delivered | Found) and row["state"] != "delivered"):
+            if _is_claimed(row, claim) or (isinstance(outcome, Delivered | Found) and row["state"] != "delivered"):
                 self._update_row(connection, row["key"], worker="", **self._updates_for_outcome(claim, outcome, now))
             return decode_delivery(_fetch_row(connection, row["key"]))
 
@@ -275,6 +290,11 @@ class ClaimQueue:
 
 
 _WORKER_DIED: Final = "it may have arrived: its sender ({}) crashed or timed out"
+
+
+def _is_claimed(row: Row, claim: Claim) -> bool:
+    """Return whether an outbox row still belongs to this claim's worker."""
+    return row["worker"] == claim.worker and row["state"] in ("sending", "ambiguous")
 
 
 def _original_error(error: str) -> str:

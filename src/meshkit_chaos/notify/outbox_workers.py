@@ -8,12 +8,13 @@ notified.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import random
 import secrets
 import socket
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from dataclasses import dataclass, field
@@ -21,7 +22,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.errors import ChaosError
+from meshkit_chaos.errors import ChaosError, HistoryProblem
 from meshkit_chaos.notify.delivery_types import Delivery, LookupFailed, LookupResult, MaybeDelivered, SendOutcome
 from meshkit_chaos.notify.outbox import Outbox
 from meshkit_chaos.notify.outbox_claims import Claim, ClaimQueue, RedactFunction, SenderTraits, Wait
@@ -31,6 +32,7 @@ from meshkit_chaos.notify.sender_result_checks import require_valid_result
 from meshkit_chaos.slo import Duration
 
 DEFAULT_RETRY_POLICY: Final = RetryPolicy()
+_RENEWALS_PER_LEASE: Final = 6
 
 
 class DeliveryObserver(Protocol):
@@ -82,6 +84,7 @@ class ChannelWorker:
         self._outbox = outbox
         self._observer = observer
         self._worker = options.worker or worker_name()
+        self._renewal_interval_s = options.retry_policy.lease.ns / _RENEWALS_PER_LEASE / SECOND
         traits = SenderTraits(channel=channel, rates=sender.rates, when_unsure=sender.ambiguity_policy, lag=sender.lag)
         self._claims = ClaimQueue(
             outbox.database, traits, policy=options.retry_policy, rng=options.rng, now=outbox.now, redact=options.redact
@@ -97,11 +100,31 @@ class ChannelWorker:
             claim = retry(self._claims.claim, f"{self._worker}/{secrets.token_hex(4)}")
         if not isinstance(claim, Claim):
             return claim
-        outcome = self._attempt(claim)
+        with self._renewing(claim):
+            outcome = self._attempt(claim)
         with self._outbox.turn:
             delivery = retry(self._claims.record_outcome, claim, outcome)
         self._observer.on_attempt(delivery)
         return delivery
+
+    @contextlib.contextmanager
+    def _renewing(self, claim: Claim) -> Iterator[None]:
+        """Keep renewing a claim, so that its lease can be short however long the attempt takes."""
+        done = threading.Event()
+
+        def renew() -> None:
+            while not done.wait(self._renewal_interval_s):
+                # If the problem lasts, it is raised when the outcome is recorded.
+                with self._outbox.turn, contextlib.suppress(HistoryProblem):
+                    self._claims.renew(claim)
+
+        thread = threading.Thread(target=renew, name="courier-lease")
+        thread.start()
+        try:
+            yield
+        finally:
+            done.set()
+            thread.join()
 
     def _attempt(self, claim: Claim) -> SendOutcome | LookupResult:
         """Send or look up a claimed notification. A sender's exception is reported, and gives an unknown outcome."""

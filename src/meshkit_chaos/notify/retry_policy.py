@@ -24,7 +24,7 @@ class RetryPolicy(Struct, frozen=True, kw_only=True):
 
     ``first`` is the delay after the first attempt, and ``most`` is the longest delay. A notification is given up after
     ``attempts`` attempts, or ``age`` after it was due if at least ``enough`` attempts were made. ``lease``: a worker that has
-    not recorded an outcome within this time counts as dead. It must be longer than one attempt can take.
+    not renewed its claim for this time counts as dead.
     """
 
     first: Duration = Duration(2 * SECOND)
@@ -32,7 +32,7 @@ class RetryPolicy(Struct, frozen=True, kw_only=True):
     attempts: int = 60
     enough: int = 5
     age: Duration = Duration(3 * 24 * 3600 * SECOND)
-    lease: Duration = Duration(3 * 60 * SECOND)
+    lease: Duration = Duration(30 * SECOND)
 
     def backoff_ns(self, attempts: int, rng: RandomSource) -> int:
         """Return the delay before the next retry. It doubles with each attempt, and is jittered to 50–100%."""
