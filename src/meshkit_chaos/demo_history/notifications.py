@@ -19,9 +19,6 @@ from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA
 
 if TYPE_CHECKING:
-    from sqlalchemy.engine import Connection
-
-    from meshkit_chaos.history.data_model import PastInvocation, PastScenario
     from meshkit_chaos.history.result_import_and_storage import History
     from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
     from meshkit_chaos.notify.outbox_workers import ChannelWorker
@@ -130,19 +127,12 @@ class DemoNotifier:
         return self._clock.wall_ns()
 
     def import_results(self, results: Path) -> None:
-        """Import a results directory into the history and queue its notifications, in one transaction."""
-        from meshkit_chaos.notify.result_import_and_enqueue import decide_and_enqueue  # noqa: PLC0415  # start-up time
+        """Import a results directory into the history, and queue its notifications."""
+        from meshkit_chaos.notify.result_import_and_enqueue import enqueue_for_stored  # noqa: PLC0415  # start-up time
         from meshkit_chaos.notify.trigger_event_builders import build_results_trigger  # noqa: PLC0415  # start-up time
 
-        decide = build_results_trigger(self.routing)
-
-        def enqueue_for_invocation(
-            connection: Connection, invocation: PastInvocation, scenarios: tuple[PastScenario, ...], _: object
-        ) -> None:
-            """Queue the notifications for an imported invocation, within the import's transaction."""
-            decide_and_enqueue(connection, decide(invocation, scenarios), area=MAIN_AREA, invocation=invocation, now=self.now)
-
-        self._history.add(results, hook=enqueue_for_invocation)
+        added = self._history.add(results)
+        enqueue_for_stored(self._history, [added.invocation], build_results_trigger(self.routing), now=self.now)
 
     def enqueue(self, decide: Decider) -> None:
         """Queue the notifications that ``decide`` selects, based on the current history."""

@@ -1,14 +1,14 @@
 """The transactional outbox: the database table of notifications to send, with the delivery state of each.
 
-``enqueue`` and ``load_deliveries`` run in the caller's transaction, so a result and its notifications are stored together or
-not at all. Call ``lock_outbox`` first: each decision then sees all earlier ones, so a hundred pipelines with the same failure
-produce one notification. A key is written only once. A row that this version cannot read raises HistoryProblem.
+``enqueue`` and ``load_deliveries`` run in the caller's transaction. Call ``lock_outbox`` first: each decision then sees all
+earlier ones, so a hundred pipelines with the same failure produce one notification. A key is written only once. A row that this
+version cannot read raises HistoryProblem.
 """
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, Final, Literal, get_args
 
@@ -20,6 +20,7 @@ from sqlalchemy.engine import Connection
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history import batch_writes, index_locks_and_writes, portable_sql_execution
 from meshkit_chaos.history import index_tables as t
+from meshkit_chaos.history.data_model import PastInvocation
 from meshkit_chaos.history.database import Database, database_ns
 from meshkit_chaos.history.result_queries import batches
 from meshkit_chaos.json_codec import decode, encode
@@ -35,6 +36,7 @@ Resolution = Literal["sent", "again", "drop"]
 """How a user resolves a notification: mark it as sent, send it again, or drop it."""
 THREAD_MAX_AGE: Final = Duration(400 * 24 * 3600 * 10**9)
 """Threads without a message in this time are ignored when notifications are decided."""
+_MAX_CLOCK_SKEW_NS: Final = 24 * 3600 * 10**9
 _NOT_SUPERSEDED: Final = tuple(state for state in get_args(DeliveryState) if state != "superseded")
 _ROW_ORDER: Final = itemgetter("position", "key")
 _SUPERSEDE: Final = """
@@ -76,20 +78,30 @@ def lock_outbox(connection: Connection) -> int:
 
 
 def load_deliveries(
-    connection: Connection, *, since: int | None = None, invocation: str = "", night_threads: tuple[str, ...] = ()
+    connection: Connection,
+    *,
+    since: int | None = None,
+    invocations: Sequence[PastInvocation] = (),
+    night_threads: tuple[str, ...] = (),
 ) -> tuple[Delivery, ...]:
     """Load the outbox's notifications of all threads (topics) that were active after ``since``, oldest first.
 
-    ``since`` is wall-clock ns. Every pipeline adds rows, so most are omitted: superseded ones, unless they report
-    ``invocation``, and, if ``night_threads`` has the keys of one nightly summary, the summaries of all other nightly runs.
+    ``since`` is wall-clock ns. Every pipeline adds rows, so most are omitted: superseded ones, unless they report one of
+    ``invocations``, and, if ``night_threads`` has the keys of nightly summaries, the summaries of all other nightly runs.
     """
-    query = "SELECT * FROM outbox WHERE state IN :standing"
+    query = "SELECT * FROM outbox WHERE state IN :states"
     query += " AND (occasion <> 'summary' OR thread IN :night)" if night_threads else ""
-    night = {"night": night_threads} if night_threads else {}
-    rows = portable_sql_execution.fetch_rows(connection, query, standing=_NOT_SUPERSEDED, **night)
-    if invocation:
-        query = "SELECT * FROM outbox WHERE state = 'superseded' AND action LIKE :about"
-        rows += portable_sql_execution.fetch_rows(connection, query, about=f'%"{invocation}"%')
+    rows = portable_sql_execution.fetch_rows(connection, query, states=_NOT_SUPERSEDED, night=night_threads)
+    superseded: dict[str, Row] = {}
+    for batch in batches(list(invocations)):
+        names = {f"name{number}": f'%"{one.invocation}"%' for number, one in enumerate(batch)}
+        about = f"{query} AND at >= :started AND ({' OR '.join(f'action LIKE :{name}' for name in names)})"
+        started = min(one.at for one in batch) - _MAX_CLOCK_SKEW_NS
+        found = portable_sql_execution.fetch_rows(
+            connection, about, states=["superseded"], night=night_threads, started=started, **names
+        )
+        superseded |= {row["key"]: row for row in found}
+    rows += map(dict, superseded.values())
     since = database_ns(connection) - THREAD_MAX_AGE.ns if since is None else since
     active_threads = {row["thread"] for row in rows if row["at"] >= since}
     return tuple(decode_delivery(row) for row in sorted(rows, key=_ROW_ORDER) if row["thread"] in active_threads)

@@ -60,23 +60,26 @@ def decide_notifications(
     clone: FreshClone = COMPLETE_CLONE,
     decisions: Sequence[Decision] = (),
     jobs: ProjectJobs = NO_JOBS,
+    summarised: Sequence[PastInvocation] | None = None,
 ) -> tuple[NotifyAction, ...]:
     """Return the new notifications to send for one invocation, urgent ones first.
 
     ``scenarios``: its results, which ``history`` may already hold. ``deliveries``: the earlier notifications, in any order.
     Superseded ones may be omitted unless they report this invocation. ``now``: wall-clock ns. ``decisions``: gate
-    decisions, of which the summary reports the newest about the invocation's commit.
+    decisions, of which the summary reports the newest about the invocation's commit. ``summarised``: the invocations of
+    its night for which to decide the summary now, by default this one.
     """
+    summarised = (invocation,) if summarised is None else summarised
     scenarios = sorted(scenarios, key=lambda one: one.scenario)
     reported = (cause.scenario for one in deliveries for cause in one.action.causes)
     past = load_cause_history(
         invocation, scenarios, history, nightly=routing.nightly, is_ancestor=is_ancestor, jobs=jobs, reported=reported
     )
     occurrences = find_occurrences(past)
-    night = _collect_night(invocation, scenarios, history, routing, renames=past.renames)
+    night = _collect_night(invocation, scenarios, history, routing, renames=past.renames) if summarised else None
     previous_night = _load_previous_night(night, history, past.renames, nightly=routing.nightly) if night is not None else {}
     if night is not None:
-        night = replace(night, jobs=jobs, decision=_find_decision(invocation, decisions))
+        night = replace(night, jobs=jobs, decision=_find_decision(summarised, decisions))
         night = replace(night, earlier=_load_earlier_jobs(night, previous_night, history, routing))
     known = {one.action.key for one in deliveries}
     found: list[NotifyAction] = []
@@ -95,13 +98,22 @@ def decide_notifications(
         found += _decide_dirty(context, scenarios)
         found += decide_causes(context)
         if night is not None:
-            found += _decide_summary(context, night, previous_night)
+            found += _decide_summary(context, night, previous_night, summarised)
     return tuple(sorted((one for one in found if one.key not in known), key=lambda one: not one.loud))
 
 
-def _find_decision(invocation: PastInvocation, decisions: Sequence[Decision]) -> Decision | None:
-    commit = invocation.subject.get("commit", "")
-    own = (one for one in decisions if is_same_commit(one.subject.get("commit", ""), commit))
+def group_by_summary(invocations: Sequence[PastInvocation], routing: Routing) -> list[list[PastInvocation]]:
+    """Group the nightly invocations that share a summary, keeping their order."""
+    nights: dict[str, list[PastInvocation]] = {}
+    for invocation in invocations:
+        if has_labels(invocation, routing.nightly):
+            nights.setdefault(summary_thread_keys(invocation)[0], []).append(invocation)
+    return list(nights.values())
+
+
+def _find_decision(invocations: Sequence[PastInvocation], decisions: Sequence[Decision]) -> Decision | None:
+    commits = {one.subject.get("commit", "") for one in invocations}
+    own = (one for one in decisions if any(is_same_commit(one.subject.get("commit", ""), commit) for commit in commits))
     return max(own, key=lambda one: one.at, default=None)
 
 
@@ -217,14 +229,16 @@ def _load_earlier_jobs(
 
 
 def _decide_summary(
-    context: ChannelContext, night: NightResults, previous: dict[str, tuple[PastScenario, ...]]
+    context: ChannelContext,
+    night: NightResults,
+    previous: dict[str, tuple[PastScenario, ...]],
+    summarised: Sequence[PastInvocation],
 ) -> Iterator[NotifyAction]:
-    """Yield the nightly summary notification for a channel, if a route sends summaries there."""
+    """Yield the nightly summary notification for a channel, if a route sends the summary of one of ``summarised`` there."""
     newest = context.past.invocation
-    event = RoutedEvent(
-        occasion="summary", scenarios=night.results, environment_class=_environment_class(night), subject=newest.subject
-    )
-    why = explain_route(context.routing, context.channel, event)
+    event = RoutedEvent(occasion="summary", scenarios=night.results, environment_class=_environment_class(night))
+    events = (structs.replace(event, subject=one.subject) for one in reversed(summarised))
+    why = next(filter(None, (explain_route(context.routing, context.channel, one) for one in events)), "")
     if not why:
         return
     branch = branch_of(newest)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Sequence
-from functools import cache
+from dataclasses import dataclass
+from functools import cache, partial
 from pathlib import Path
 
 from msgspec import structs
@@ -17,7 +18,7 @@ from meshkit_chaos.gate.policy_and_override_reading import find_reverted_revocat
 from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.gate.release_check_workflow import try_store_decision
 from meshkit_chaos.git import directory_in_repository, read_committed_file
-from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario
+from meshkit_chaos.history.data_model import HistoryReader, InvocationResults, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.timeline import commit_hash_of
 from meshkit_chaos.history.working_directory_view import HistorySeenFrom, seen_from
@@ -34,49 +35,77 @@ from meshkit_chaos.project.lookup import current_project, project_or_defaults
 from meshkit_chaos.project.settings import is_remote
 
 
+@dataclass(frozen=True, slots=True)
+class _SharingReader(HistorySeenFrom):
+    """A reader that shares its answers with the other readers of one transaction, unless they concern one cluster."""
+
+    answers: dict[str, tuple[PastScenario, ...]]
+
+    def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        if "cluster" in query.subject:
+            return HistorySeenFrom.results(self, query)
+        if (key := repr(query)) not in self.answers:
+            self.answers[key] = HistorySeenFrom.results(self, query)
+        return self.answers[key]
+
+
 def build_results_trigger(
     routing: Routing, *, use_project_file: bool = False, decisions: Sequence[Decision] = ()
 ) -> DeciderFactory:
-    """Return a factory that creates, for one invocation's results, the function that decides its notifications."""
+    """Return a factory that creates, for each invocation of a command, the function that decides its notifications."""
     from meshkit_chaos.notify.project_jobs_loader import load_project_jobs  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.result_notification_decisions import decide_notifications  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.notify.result_notification_decisions import decide_notifications, group_by_summary  # noqa: PLC0415  # start-up time
 
     is_ancestor = build_ancestry_check(Path())
     load_jobs, directory = cache(load_project_jobs), directory_in_repository(Path())
+    find_scenario_file = cache(_find_scenario_file)
 
-    def trigger_for(invocation: PastInvocation, scenarios: tuple[PastScenario, ...]) -> Decider:
-        """Return the function that decides which notifications to send about this invocation's results."""
-        jobs = load_jobs(invocation.subject.get("commit", "")) if use_project_file else NO_JOBS
-        clone = _inspect_clone(invocation, seen_from(directory, scenarios)) if use_project_file else COMPLETE_CLONE
-        return _with_project(
-            routing,
-            lambda history, deliveries, now: decide_notifications(
+    def triggers_for(stored: Sequence[InvocationResults]) -> list[Decider]:
+        answers: dict[str, tuple[PastScenario, ...]] = {}
+        nights = {night[-1].invocation: night for night in group_by_summary([one for one, _ in stored], routing)}
+
+        def trigger_for(invocation: PastInvocation, results: Sequence[PastScenario]) -> Decider:
+            scenarios = seen_from(directory, results)
+            decide = partial(
+                decide_notifications,
                 invocation,
-                seen_from(directory, scenarios),
-                history=HistorySeenFrom(history, directory),
-                deliveries=deliveries,
+                scenarios,
                 routing=routing,
-                now=now,
                 is_ancestor=is_ancestor,
-                clone=clone,
+                clone=_inspect_clone(invocation, scenarios, find_scenario_file) if use_project_file else COMPLETE_CLONE,
                 decisions=decisions,
-                jobs=jobs,
-            ),
-        )
+                jobs=load_jobs(invocation.subject.get("commit", "")) if use_project_file else NO_JOBS,
+                summarised=nights.get(invocation.invocation, ()),
+            )
+            return lambda history, deliveries, now: decide(
+                history=_SharingReader(history, directory, answers), deliveries=deliveries, now=now
+            )
 
-    return trigger_for
+        return [_with_project(routing, trigger_for(*one)) for one in stored]
+
+    return triggers_for
 
 
-def _inspect_clone(invocation: PastInvocation, scenarios: Sequence[PastScenario]) -> FreshClone:
+def _inspect_clone(
+    invocation: PastInvocation,
+    scenarios: Sequence[PastScenario],
+    find_scenario_file: Callable[[str, str], tuple[bytes | None, bool]],
+) -> FreshClone:
     """Return what a fresh clone lacks to reproduce an invocation's failures."""
     if all(one.verdict == "pass" for one in scenarios):
         return COMPLETE_CLONE
-    commit, context = full_hash(commit_hash_of(invocation), Path()), scenarios[0].context
-    own = read_committed_file(Path(), commit, f"./{context.file}") if commit else None
+    own, is_tracked = find_scenario_file(commit_hash_of(invocation), scenarios[0].context.file)
     is_own = own is not None and hashlib.sha256(own).hexdigest() == invocation.file_digest
     # `run --build` reads the scenarios from git, which does not have a generated file.
-    is_tracked = bool(commit) and (own is not None or read_committed_file(Path(), "HEAD", f"./{context.file}") is not None)
     return FreshClone(lacks_history=is_remote(project_or_defaults().history), lacks_scenarios=is_tracked and not is_own)
+
+
+def _find_scenario_file(commit: str, file: str) -> tuple[bytes | None, bool]:
+    """Return a scenario file's content at a commit, and whether git tracks the file there or at HEAD."""
+    if not (ref := full_hash(commit, Path())):
+        return None, False
+    own = read_committed_file(Path(), ref, f"./{file}")
+    return own, own is not None or read_committed_file(Path(), "HEAD", f"./{file}") is not None
 
 
 def build_gate_triggers(
@@ -148,16 +177,6 @@ def build_missing_nightly_trigger(routing: Routing, policy: Path, *, report: Cal
     return _with_project(routing, decide)
 
 
-def _enqueue_result(history: History, result: str, decide: DeciderFactory) -> EnqueueResult:
-    """Enqueue the notifications for one result, which is a results directory to import or an invocation id."""
-    from meshkit_chaos.notify.result_import_and_enqueue import enqueue_for_stored, ingest_and_enqueue  # noqa: PLC0415  # start-up time
-
-    if Path(result).is_dir():
-        _, decided = ingest_and_enqueue(history, Path(result), decide, documents=render_reports)
-        return decided
-    return history.database.retry(enqueue_for_stored, history, result, decide)
-
-
 def resolve_invocation(history: History, name: str) -> str:
     """Return the id of the invocation that ``name`` refers to: its own ULID, a run's ULID, or ``latest``.
 
@@ -186,16 +205,19 @@ def enqueue_notifications(
 
     ``results`` are directories or invocation ids. Returns the new messages and the number of results that were rejected.
     """
-    decided, rejected = EnqueueResult(), 0
-    results_trigger = build_results_trigger(routes.routing, use_project_file=True, decisions=decisions)
-    for result in [result if Path(result).is_dir() else resolve_invocation(history, result) for result in results]:
+    from meshkit_chaos.notify.result_import_and_enqueue import enqueue_for_stored  # noqa: PLC0415  # start-up time
+
+    names, rejected = [resolve_invocation(history, one) for one in results if not Path(one).is_dir()], 0
+    for result in filter(Path.is_dir, map(Path, results)):
         try:
-            decided += _enqueue_result(history, result, results_trigger)
+            names.append(history.add(result, documents=render_reports).invocation)
         except UsageError:
             raise
         except ChaosError as error:
             rejected += 1
             logger.warning(f"{result}: rejected: {error.message}\nhint: {error.hint}")
+    results_trigger = build_results_trigger(routes.routing, use_project_file=True, decisions=decisions)
+    decided = history.database.retry(enqueue_for_stored, history, names, results_trigger)
     for decision in decisions:
         try_store_decision(history.store, decision)
     for decide in triggers:
