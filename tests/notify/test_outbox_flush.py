@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
 from history_builder import open_test_history
-from scripted_channel import Scripted, ScriptedSender, Service, VirtualTime, make_action
+from scripted_channel import MINUTE, Killed, Scripted, ScriptedSender, Service, VirtualTime, make_action
 
+from meshkit_chaos.cli.notify_options import DEFAULT_LEASE
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.dashboard.notification_status.page import build_deliveries_page
 from meshkit_chaos.errors import HistoryProblem
@@ -18,7 +21,8 @@ from meshkit_chaos.history.index_tables import outbox as outbox_table
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, SendOutcome
 from meshkit_chaos.notify.outbox import Outbox, enqueue
-from meshkit_chaos.notify.outbox_workers import RecordingObserver, WorkerOptions, flush, worker_name
+from meshkit_chaos.notify.outbox_claims import Wait
+from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions, flush, worker_name
 from meshkit_chaos.notify.retry_policy import RetryPolicy
 from meshkit_chaos.slo import Duration
 
@@ -90,6 +94,56 @@ def test_slow_channel_does_not_block_others(tmp_path: Path) -> None:
         )
         assert [one.action.channel for one in heard.attempts] == ["chat"] * 3 + ["slow"]
         assert {one.delivery.state for one in outbox.entries()} == {"delivered"}
+
+
+def test_slow_sender_keeps_its_claim(tmp_path: Path) -> None:
+    """A message whose attempt takes several leases is sent once, and a second process waits for it."""
+    service, policy = Service(VirtualTime()), RetryPolicy(lease=Duration.parse("1500ms"))
+    slow, other = BlockingSender(service, ambiguity_policy="repeat"), ScriptedSender(service, ambiguity_policy="repeat")
+    slow.let = threading.Event()
+    with open_test_history(tmp_path / "h") as history, ThreadPoolExecutor() as pool:
+        outbox = enqueue_actions(history, make_action("a"))
+        run = partial(flush, clock=SystemClock(), observer=RecordingObserver(), options=WorkerOptions(retry_policy=policy))
+        first = pool.submit(run, outbox, {"chat": slow}, wait=TEN_SECONDS)
+        while not outbox.entries(states=["sending"]):
+            slow.let.wait(0.01)
+        run(Outbox(history.database), {"chat": other}, wait=Duration.parse("4s"))
+        slow.let.set()
+        first.result()
+        assert (service.count("a"), other.threads) == (1, [])
+
+
+@pytest.mark.parametrize("outage", [False, True])
+def test_killed_senders_claim_is_taken_over_within_the_default_wait(tmp_path: Path, outage: bool) -> None:
+    """The lease and a tracker's lag fit in the default wait. After a database outage, the lease starts again."""
+    time, policy = VirtualTime(), RetryPolicy()
+    assert policy.lease == Duration.parse(DEFAULT_LEASE)
+    service = Service(time)
+    with open_test_history(tmp_path / "h") as history:
+        enqueue_actions(history, make_action("a"))
+        outages = [HistoryProblem("the database is down")] * outage
+
+        def now(_: object) -> int:
+            if outages and service.requests:
+                raise outages.pop()
+            return time.now
+
+        sender = ScriptedSender(service, Scripted("killed before"), lag=MINUTE)
+        outbox = Outbox(history.database, now=now)
+        killed, healthy = (
+            ChannelWorker("chat", sender, outbox, options=WorkerOptions(), observer=RecordingObserver()) for _ in range(2)
+        )
+        with pytest.raises(Killed):
+            killed.step()
+        if outage:
+            with pytest.raises(HistoryProblem):
+                healthy.step()
+            time.pass_by(10 * MINUTE.ns)
+        started = time.now
+        while (step := healthy.step()) is not None:
+            time.now = step.until if isinstance(step, Wait) else time.now
+        ((_, arrived),) = service.arrivals
+        assert policy.lease.ns + MINUTE.ns <= arrived - started < 2 * MINUTE.ns
 
 
 def test_flush_waits_only_for_retries_within_its_deadline(tmp_path: Path) -> None:
