@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, Decision, Item, OverrideUse
@@ -21,7 +21,7 @@ def build_gate_blocked_message(routing: Routing, decision: Decision, *, mention:
     first = items[0] if items else None
     rejected = [use for use in overrides_to_list(decision)[0] if use.refusal]
     sections = (
-        Section(heading=f"reasons: {len(items)}", points=tuple(_reason_point(item) for item in items)),
+        Section(heading=f"reasons: {len(items)}", points=tuple(_list_reasons(items))),
         Section(heading="rejected overrides", points=tuple(_override_point(use) for use in rejected)),
     )
     return Message(
@@ -149,9 +149,16 @@ def _describe_sighting(item: Item | None, attribute: str) -> str:
     return f"{format_utc_minute(sighting.at)}, {_format_build_name(sighting.subject)}" if sighting is not None else ""
 
 
-def _reason_point(item: Item) -> Point:
-    """Convert a reason that blocks the gate to a list item of a message."""
-    return Point(text=clip_line(f"{item_name(item)}: {item.sentence}"), tone="bad" if item.code in FAILURE_CODES else "unsure")
+def _list_reasons(items: Sequence[Item]) -> Iterator[Point]:
+    """Yield the reasons that block the gate. Those without a scenario come first, each followed by its remedy.
+
+    No other message reports such a reason, so a long list of failures must not push it out.
+    """
+    for item in sorted(items, key=lambda item: bool(item.scenario)):
+        text = f"{item_name(item)}: {item.sentence}" if item.scenario or item.requirement else item.sentence
+        yield Point(text=clip_line(text), tone="bad" if item.code in FAILURE_CODES else "unsure")
+        if not item.scenario and item.remedy:
+            yield Point(text=clip_line(f"to fix this: {item.remedy}"), count=0)
 
 
 def _override_point(use: OverrideUse) -> Point:

@@ -222,7 +222,8 @@ def _describe_gate_state(decision: Decision, *, was_closed: bool) -> str:
 def _blocking_causes(decision: Decision) -> tuple[Cause, ...]:
     """Convert the reasons for which the release gate blocks a build to failure signatures (causes).
 
-    Signatures contain no measured values, so a reason that was already reported is recognised.
+    Signatures contain no measured values, so a reason that was already reported is recognised. A reason without a scenario or
+    requirement, such as a damaged file, has only its sentence to tell it from the others.
     """
     return tuple(
         sorted(
@@ -232,7 +233,7 @@ def _blocking_causes(decision: Decision) -> tuple[Cause, ...]:
                     environment_class=item.environment_class,
                     scenario=item.scenario,
                     objective=item.code,
-                    shared=f"requirement {item.requirement}",
+                    shared=f"requirement {item.requirement}" if item.requirement or item.scenario else item.sentence,
                 )
                 for item in decision.items
                 if item.blocks

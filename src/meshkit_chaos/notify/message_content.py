@@ -28,11 +28,12 @@ class Fact(Struct, frozen=True, kw_only=True):
 
 
 class Point(Struct, frozen=True, kw_only=True):
-    """One bullet point of a list in a notification, with an optional link."""
+    """One bullet point of a list in a notification, with an optional link. ``count``: how many items it names."""
 
     text: str
     tone: Tone = "neutral"
     url: str = ""
+    count: int = 1
 
 
 class Section(Struct, frozen=True, kw_only=True):
