@@ -84,6 +84,7 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     versions. ``project``: the project's name in the routes file; empty for notifications from earlier versions.
     ``gate_branch``: for a gate decision, a hash of its policy and branch; empty if the branch is unknown.
     ``environments``: the listed environment that it reports on, then the project's others; empty if they share the thread.
+    ``clusters``: the failing clusters that it names.
     """
 
     key: str
@@ -109,6 +110,7 @@ class NotifyAction(Struct, frozen=True, kw_only=True):
     project: str = ""
     gate_branch: str = ""
     environments: tuple[str, ...] = ()
+    clusters: tuple[str, ...] = ()
 
     def qualify_key(self, key: str) -> str:
         """Append the project's namespace (``area``) to a notification or thread key, for use in an external service.

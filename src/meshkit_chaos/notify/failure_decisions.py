@@ -12,12 +12,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property, partial
 from itertools import chain, count
+from typing import Final
+
+from msgspec import structs
 
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.notify.all_clusters_recovered_check import are_other_clusters_clean, are_other_environments_clean
 from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import FailureStatus, NotifyAction, Occasion, Ticket
+from meshkit_chaos.notify.failing_clusters import find_cluster_failures, have_all_clusters_reported
 from meshkit_chaos.notify.failure_branch_grouping import (
     OTHER_BRANCHES,
     format_branch_suffix,
@@ -53,6 +57,10 @@ from meshkit_chaos.notify.recurring_failure_history import (
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_reply_route, explain_route
 from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.notify.ticket_lifecycle import format_passes
+from meshkit_chaos.slo import Duration
+
+CLUSTER_WAIT: Final = Duration.parse("1h")
+"""How long the news that more clusters fail waits for the remaining clusters, so that their jobs share one message."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -165,6 +173,8 @@ def decide_causes(context: ChannelContext) -> Iterator[NotifyAction]:
             yield from _decide_changed(context, thread, joining[key])
         else:
             yield from _decide_still_failing(context, thread, ongoing[key])
+    for key in sorted(context.branch_threads.keys() - ongoing.keys() - joining.keys()):
+        yield from _release_cluster_update(context, context.threads[key])
     routed = [occurrence for occurrence in fresh if context.reason("first-failure", [occurrence])]
     storms, alone = group_into_storms(routed, storm_at=context.routing.rules.storm_at)
     for storm in (*storms, *(Storm(one.cause, (one,)) for one in alone)):
@@ -269,19 +279,20 @@ def _decide_first_failure(context: ChannelContext, storm: Storm) -> Iterator[Not
     if (thread.open and not is_new_tag) or thread.covers(context.invocation):
         return
     reopened = _count_reopenings(context, thread)
-    message = build_first_failure_message(_build_details(context, thread, storm.cause, storm.occurrences), reopenings=reopened)
+    details = _build_details(context, thread, storm.cause, storm.occurrences)
     causes = tuple(dict.fromkeys((storm.cause, *(one.cause for one in storm.occurrences))))
     yield _build_action(
         context,
         thread=thread.key,
         occasion="first-failure",
-        message=message,
+        message=build_first_failure_message(details, reopenings=reopened),
         reason=f"{format_cause_name(storm.cause, causes)}: first failure; {why}",
         causes=causes,
         episode=thread.episode + 1,
         loud=True,
         replaces=tuple(one.key for one in thread.waiting),
-        ticket=_build_ticket(storm.occurrences, "failing", flapping=_is_flapping(context, reopened)),
+        ticket=_build_ticket(details, "failing", flapping=_is_flapping(context, reopened)),
+        clusters=details.clusters,
     )
 
 
@@ -317,8 +328,9 @@ def _decide_changed(context: ChannelContext, thread: Thread, occurrences: Sequen
         turn=thread.turn,
         replaces=tuple(one.key for one in thread.waiting),
         ticket=_build_ticket(
-            occurrences, "changed", flapping=_is_flapping(context, thread.count_reopenings(context.routing.rules.reopen_within))
+            details, "changed", flapping=_is_flapping(context, thread.count_reopenings(context.routing.rules.reopen_within))
         ),
+        clusters=details.clusters,
         loud=any(map(thread.reports_cause, causes)),
         key_suffix=short_hash(causes),
     )
@@ -327,23 +339,21 @@ def _decide_changed(context: ChannelContext, thread: Thread, occurrences: Sequen
 def _decide_still_failing(context: ChannelContext, thread: Thread, occurrences: Sequence[Occurrence]) -> Iterator[NotifyAction]:
     """Yield a reminder that a failure continues, scheduled for the next time that a reminder is due."""
     why = context.reason("still-failing", occurrences)
-    is_new = any(one.result.at > thread.failed_at for one in occurrences)
+    cluster = cluster_of(context.past.invocation)
+    is_unnamed = cluster and not any(cluster in one.action.clusters for one in thread.now)
+    is_new = is_unnamed or any(one.result.at > thread.failed_at for one in occurrences)
     if not why or not is_new or thread.covers(context.invocation):
+        yield from _release_cluster_update(context, thread)
         return
     opening = thread.now[0].action
-    first = opening.ticket.failed_at if opening.ticket else opening.at
-    seen_again = context.is_tracker and thread.turn == 1
-    at_once = seen_again or context.channel.forgets
-    due = 0 if at_once else thread.next_due(context.routing.rules.digest_every)
-    rule = "seen a second time" if seen_again else f"a reminder at most every {context.routing.rules.digest_every}"
+    details = _build_details(context, thread, thread.causes[0], occurrences, thread.members)
+    due, rule = _schedule_reminder(context, thread, details.clusters)
     yield _build_action(
         context,
         thread=thread.key,
         occasion="still-failing",
         message=build_still_failing_message(
-            _build_details(context, thread, thread.causes[0], occurrences, thread.members),
-            reported_at=opening.at,
-            failed_at=first,
+            details, reported_at=opening.at, failed_at=opening.ticket.failed_at if opening.ticket else opening.at
         ),
         reason=f"{format_cause_name(thread.causes[0], thread.members)}: still failing; {rule}; {why}",
         causes=(thread.causes[0], *(one.cause for one in occurrences)),
@@ -352,9 +362,41 @@ def _decide_still_failing(context: ChannelContext, thread: Thread, occurrences: 
         not_before=due if due > context.now else 0,
         replaces=tuple(one.key for one in thread.waiting),
         ticket=_build_ticket(
-            occurrences, "failing", flapping=_is_flapping(context, thread.count_reopenings(context.routing.rules.reopen_within))
+            details, "failing", flapping=_is_flapping(context, thread.count_reopenings(context.routing.rules.reopen_within))
         ),
+        clusters=details.clusters,
     )
+
+
+def _schedule_reminder(context: ChannelContext, thread: Thread, clusters: Sequence[str]) -> tuple[int, str]:
+    """Return when a reminder that names these clusters is due, in wall-clock ns, and the rule that decides it."""
+    every = context.routing.rules.digest_every
+    due, rule = thread.next_due(every), f"a reminder at most every {every}"
+    if _has_spread(context, thread, clusters):
+        is_complete = have_all_clusters_reported(context.history, context.past, thread.members)
+        due, rule = 0 if is_complete else min(due, context.now + CLUSTER_WAIT.ns), "more clusters fail"
+    elif context.is_tracker and thread.turn == 1:
+        due, rule = 0, "seen a second time"
+    return 0 if context.channel.forgets else due, rule
+
+
+def _has_spread(context: ChannelContext, thread: Thread, clusters: Sequence[str]) -> bool:
+    """Return whether a failure has reached further clusters. Clusters that are created for each run are only counted."""
+    if context.past.cluster:
+        return bool(set(clusters).difference(*thread.named_clusters))
+    return len(clusters) > max(map(len, thread.named_clusters), default=0)
+
+
+def _release_cluster_update(context: ChannelContext, thread: Thread) -> Iterator[NotifyAction]:
+    """Yield the waiting news that more clusters fail as due now, if the last cluster has reported."""
+    for update in thread.waiting[-1:]:
+        if (
+            update.not_before > context.now
+            and _has_spread(context, thread, update.clusters)
+            and have_all_clusters_reported(context.history, context.past, thread.members)
+        ):
+            key = f"{context.channel.id}/{thread.key}/{thread.episode}/{thread.turn}/{update.occasion}"
+            yield structs.replace(update, key=key, at=context.now, turn=thread.turn, not_before=0, replaces=(update.key,))
 
 
 def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[NotifyAction]:
@@ -372,7 +414,8 @@ def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[Notify
     streak = count_clean_streak(past, causes, branch, failed_at=thread.failed_at)
     needed = context.routing.rules.close_after
     resolved = streak >= needed
-    if not streak or (not resolved and (not thread.waiting or thread.covers(context.invocation))):
+    is_outdated = any(one.ticket is None or one.ticket.clean != streak for one in thread.waiting)
+    if not streak or (not resolved and (not is_outdated or thread.covers(context.invocation))):
         return
     if not are_other_clusters_clean(context.history, past, causes, branch=branch, streak=min(streak, needed)):
         return
@@ -440,6 +483,7 @@ def _build_details(
 
     ``occurrences``: its failures in this invocation. ``members``: the failure causes that the thread reported earlier.
     """
+    causes = (*members, *(one.cause for one in occurrences))
     return CauseDetails(
         routing=context.routing,
         past=context.past,
@@ -449,12 +493,13 @@ def _build_details(
         members=members,
         clone=context.clone,
         is_ticket=context.is_tracker,
+        cluster_failures=tuple(find_cluster_failures(context.history, context.past, causes)),
     )
 
 
-def _build_ticket(occurrences: Sequence[Occurrence], status: FailureStatus, *, flapping: bool) -> Ticket:
+def _build_ticket(details: CauseDetails, status: FailureStatus, *, flapping: bool) -> Ticket:
     """Build the issue tracker data for these failures: last failure time, owner and severity labels."""
-    results = [one.result for one in occurrences]
+    results = details.results
     severities = sorted({f"severity-{one.severity}" for one in results})
     return Ticket(
         wish=status,
@@ -481,6 +526,7 @@ def _build_action(
     replaces: tuple[str, ...] = (),
     key_suffix: str = "",
     branch: str | None = None,
+    clusters: tuple[str, ...] = (),
 ) -> NotifyAction:
     """Build a notification about a recurring failure, with a deterministic key so that it is sent only once.
 
@@ -506,4 +552,5 @@ def _build_action(
         turn=turn,
         branch=context.branch if branch is None else branch,
         environments=context.scope_for(thread),
+        clusters=clusters,
     )

@@ -23,6 +23,7 @@ from meshkit_chaos.notify.message_part_builders import (
     describe_failure,
     describe_last_good,
     describe_result,
+    list_clusters,
     list_owners,
 )
 from meshkit_chaos.notify.recurring_failure_history import (
@@ -44,7 +45,7 @@ class CauseDetails:
 
     ``cause`` (the failure's signature) and ``key`` are the notification thread's, and each message contains the key.
     ``occurrences``: the failures in this invocation, at least one. ``members``: for a group of related failures, the causes
-    that were reported earlier.
+    that were reported earlier. ``cluster_failures``: the current failures in all clusters.
     """
 
     routing: Routing
@@ -55,6 +56,17 @@ class CauseDetails:
     members: tuple[Cause, ...] = ()
     clone: FreshClone
     is_ticket: bool
+    cluster_failures: tuple[PastScenario, ...] = ()
+
+    @property
+    def results(self) -> tuple[PastScenario, ...]:
+        """The failed results that the message reports, in this invocation and in all clusters."""
+        return (*(one.result for one in self.occurrences), *self.cluster_failures)
+
+    @property
+    def clusters(self) -> tuple[str, ...]:
+        """The names of all failing clusters, sorted."""
+        return tuple(sorted(set(map(cluster_of, self.results)) - {""}))
 
     @property
     def worst(self) -> Occurrence:
@@ -91,11 +103,9 @@ def build_still_failing_message(details: CauseDetails, *, reported_at: int, fail
     cause = details.worst.cause
     since_then = [one for one in details.past.evidence(cause, details.past.branch) if one.at >= failed_at]
     bad = sum(has_cause(one, cause) for one in since_then)
-    lead = (
-        f"First reported on {format_utc_minute(reported_at)}, and seen in {bad} of "
-        f"{format_count(len(since_then), 'result')} since then. "
-        f"{_format_lead(details)}"
-    )
+    # These results are one cluster's, so their number would understate a failure in several.
+    seen = f", and seen in {bad} of {format_count(len(since_then), 'result')} since then" if len(details.clusters) < 2 else ""
+    lead = f"First reported on {format_utc_minute(reported_at)}{seen if bad else ''}. {_format_lead(details)}"
     return _build_failure_message(details, title=f"Still failing: {_format_title(details)}", lead=lead, mention=False)
 
 
@@ -279,7 +289,9 @@ def _format_lead(details: CauseDetails) -> str:
         if occurrence.cause.kind in UNPROVEN_KINDS and occurrence.streak > 1
         else ""
     )
-    return f"{_as_sentence(describe_failure(occurrence.result, occurrence.cause))}{streak_note}"
+    clusters = details.clusters
+    size = f"Failing in {len(clusters)} clusters: {format_list(clusters)}. " if len(clusters) > 1 else ""
+    return f"{size}{_as_sentence(describe_failure(occurrence.result, occurrence.cause))}{streak_note}"
 
 
 def _as_sentence(text: str) -> str:
@@ -314,7 +326,7 @@ def _build_failure_message(details: CauseDetails, *, title: str, lead: str, ment
                 ("changed since", format_list(onset.other_changes)),
             )
         ),
-        sections=_build_sections(details),
+        sections=(*_build_sections(details), *list_clusters("failing in", details.clusters)),
         trend=build_trend(details.past.before(occurrence.cause), occurrence.cause),
         command="\n".join(commands),
         links=build_links(details.routing.links, result=result, onset=onset),

@@ -14,14 +14,15 @@ from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.message_content import Fact, Link, Tone, Trend
+from meshkit_chaos.notify.message_content import Fact, Link, Point, Section, Tone, Trend
 from meshkit_chaos.notify.recurring_failure_history import FailureOnset
 from meshkit_chaos.notify.routing_config_model import LinkTemplates
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings
-from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.text_formatting import format_count, format_list
 
 TREND_LENGTH: Final = 14
+_CLUSTERS_PER_LINE: Final = 5
 _UNRESERVED: Final = frozenset(b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
 VERDICT_TONES: Final[dict[VerdictName, Tone]] = {
     "pass": "good",
@@ -35,6 +36,15 @@ VERDICT_TONES: Final[dict[VerdictName, Tone]] = {
 def clip_line(text: str, width: int = 300) -> str:
     """Return text as one printable line of at most ``width`` characters."""
     return truncate(one_line(text), width)
+
+
+def list_clusters(heading: str, clusters: Sequence[str]) -> tuple[Section, ...]:
+    """Return a section that counts and names all clusters, unless they are so few that ``format_list`` names them all."""
+    if format_list(clusters) == ", ".join(clusters):
+        return ()
+    lines = (clusters[start : start + _CLUSTERS_PER_LINE] for start in range(0, len(clusters), _CLUSTERS_PER_LINE))
+    points = tuple(Point(text=", ".join(line), count=len(line)) for line in lines)
+    return (Section(heading=f"{heading} {format_count(len(clusters), 'cluster')}", points=points),)
 
 
 def build_facts(pairs: Iterable[tuple[str, str]]) -> tuple[Fact, ...]:

@@ -124,6 +124,12 @@ class Thread:
             if one.state == "pending" and not one.attempts and one.action.occasion == "still-failing"
         )
 
+    @property
+    def named_clusters(self) -> list[tuple[str, ...]]:
+        """The failing clusters that each message of this episode names, apart from reminders that are still waiting."""
+        waiting = {one.key for one in self.waiting}
+        return [one.action.clusters for one in self.now if one.state != "superseded" and one.action.key not in waiting]
+
     def reports_cause(self, cause: Cause) -> bool:
         """Return whether the thread has reported this failure cause since it last (re)opened.
 

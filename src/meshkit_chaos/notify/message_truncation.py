@@ -108,10 +108,10 @@ def _keep_parts(message: Message, parts: list[_Part]) -> Message:
 
 def _truncate_section(section: Section, kept: int) -> Section:
     """Keep the first ``kept`` items of a section, followed by "… and N more" if some but not all were omitted."""
-    omitted = len(section.points) - kept
+    omitted = sum(point.count for point in section.points[kept:])
     if not omitted or not kept:
         return structs.replace(section, points=section.points[:kept])
-    return structs.replace(section, points=(*section.points[:kept], Point(text=f"… and {omitted} more")))
+    return structs.replace(section, points=(*section.points[:kept], Point(text=f"… and {omitted} more", count=omitted)))
 
 
 def _describe_omitted(message: Message, parts: list[_Part]) -> tuple[str, ...]:
@@ -182,8 +182,6 @@ def _limit_section(section: Section, limits: MessageLimits) -> Section:
     """Sanitise a section, and cut its texts and its list of items to the limits."""
     points = tuple(
         structs.replace(point, text=sanitise_line(point.text, limits.point) or "—", url=sanitise_url(point.url))
-        for point in section.points[: limits.points]
+        for point in _truncate_section(section, limits.points).points
     )
-    whole = Section(heading=sanitise_line(section.heading, limits.heading) or "—", points=points)
-    omitted = len(section.points) - len(points)
-    return whole if omitted <= 0 else structs.replace(whole, points=(*points, Point(text=f"… and {omitted} more")))
+    return Section(heading=sanitise_line(section.heading, limits.heading) or "—", points=points)

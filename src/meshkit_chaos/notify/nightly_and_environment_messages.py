@@ -24,6 +24,7 @@ from meshkit_chaos.notify.message_part_builders import (
     commit_of,
     describe_failure,
     fill_url_template,
+    list_clusters,
     list_owners,
 )
 from meshkit_chaos.notify.missing_jobs import describe_missing, find_missing_jobs
@@ -87,6 +88,11 @@ class NightResults:
     def place_of(self, result: PastScenario) -> str:
         """Return a result's cluster, or its environment if the project lists several, or an empty string."""
         return cluster_of(result) or (self.jobs.job_of(result).environment if len(self.jobs.environments) > 1 else "")
+
+    @property
+    def failing_clusters(self) -> list[str]:
+        """The clusters in which a scenario did not pass."""
+        return sorted({cluster_of(one) for one in self.valid_results if one.verdict != "pass"} - {""})
 
     @property
     def dirty(self) -> tuple[PastScenario, ...]:
@@ -155,7 +161,7 @@ def build_summary_message(
                 ("invocations", str(len(night.invocations)) if len(night.invocations) > 1 else ""),
             )
         ),
-        sections=tuple(_build_sections(night, previous)),
+        sections=(*_build_sections(night, previous), *list_clusters("did not pass in", night.failing_clusters)),
         links=build_links(routing.links, result=night.results[-1]) if night.results else (),
     )
 
@@ -336,6 +342,7 @@ def build_nightly_missing_message(
         lead=clip_line(f"No results arrived within {nightly.grace} of the scheduled time{where}. {detail}"),
         tone="unsure",
         facts=build_facts((("schedule", f"{nightly.cron} ({nightly.timezone})"), ("subject", labels))),
+        sections=list_clusters("missing in", silent),
         links=dashboard_links(routing),
         cause=cause.key,
     )

@@ -345,7 +345,7 @@ def find_occurrences(past: CauseHistory) -> tuple[Occurrence, ...]:
         for cause in causes_of(result):
             series = _filter_same_file(past.results_for(cause), result)
             may_fix = [one for one in series if not precedes(one, result, past.is_ancestor)]
-            if any(clears_cause(one, cause) for one in may_fix if _is_newer(one, result) and not _is_retry(one, result)):
+            if any(clears_cause(one, cause) for one in may_fix if _is_newer(one, result) and not is_retry(one, result)):
                 continue
             if _is_already_fixed(
                 merge_results(may_fix, [one for one in past.same_commit if has_cause(one, cause)]), result, cause
@@ -355,7 +355,7 @@ def find_occurrences(past: CauseHistory) -> tuple[Occurrence, ...]:
     return tuple(found)
 
 
-def _is_retry(later: PastScenario, result: PastScenario) -> bool:
+def is_retry(later: PastScenario, result: PastScenario) -> bool:
     """Return whether a later result only ran a failed build again in the same night, which fixes nothing."""
     return result.verdict == "fail" and later.at - result.at < _HALF_A_DAY_NS and _is_rerun(later, result)
 
