@@ -6,7 +6,7 @@ open until its recovery is reported. If the failure returns, the thread starts i
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
@@ -182,6 +182,12 @@ def group_threads(
         key: sorted(group, key=lambda one: (one.action.episode, one.action.turn, one.action.at)) for key, group in found.items()
     }
     return {key: Thread(key, tuple(group)) for key, group in ordered.items()}
+
+
+def has_open_thread(deliveries: Sequence[Delivery]) -> bool:
+    """Return whether any channel has been notified of a failure, and not yet of its recovery."""
+    channels = {one.action.channel for one in deliveries}
+    return any(thread.open for channel in channels for thread in group_threads(deliveries, channel).values())
 
 
 def _apply_renames(delivery: Delivery, renames: Mapping[str, str]) -> Delivery:

@@ -23,7 +23,7 @@ from meshkit_chaos.notify.failure_commands import COMPLETE_CLONE, FreshClone
 from meshkit_chaos.notify.failure_decisions import ChannelContext, decide_causes
 from meshkit_chaos.notify.failure_signature import Cause, short_hash
 from meshkit_chaos.notify.message_part_builders import list_owners
-from meshkit_chaos.notify.message_threads import Thread, group_threads
+from meshkit_chaos.notify.message_threads import Thread, group_threads, has_open_thread
 from meshkit_chaos.notify.nightly_and_environment_messages import (
     NightResults,
     build_clean_again_message,
@@ -70,6 +70,9 @@ def decide_notifications(
     its night for which to decide the summary now, by default this one.
     """
     summarised = (invocation,) if summarised is None else summarised
+    is_healthy = all(one.verdict == "pass" and one.environment != "dirty" for one in scenarios)
+    if is_healthy and not summarised and not has_open_thread(deliveries):
+        return ()  # saves reading the history of each of many passing clusters
     scenarios = sorted(scenarios, key=lambda one: one.scenario)
     reported = (cause.scenario for one in deliveries for cause in one.action.causes)
     past = load_cause_history(

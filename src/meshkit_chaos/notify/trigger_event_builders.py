@@ -19,6 +19,7 @@ from meshkit_chaos.gate.policy_data_model import Nightly
 from meshkit_chaos.gate.release_check_workflow import try_store_decision
 from meshkit_chaos.git import directory_in_repository, read_committed_file
 from meshkit_chaos.history.data_model import HistoryReader, InvocationResults, PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.timeline import commit_hash_of
 from meshkit_chaos.history.working_directory_view import HistorySeenFrom, seen_from
@@ -37,12 +38,13 @@ from meshkit_chaos.project.settings import is_remote
 
 @dataclass(frozen=True, slots=True)
 class _SharingReader(HistorySeenFrom):
-    """A reader that shares its answers with the other readers of one transaction, unless they concern one cluster."""
+    """A reader that shares its answers with the other readers of one transaction, except those about its own ``cluster``."""
 
+    cluster: str
     answers: dict[str, tuple[PastScenario, ...]]
 
     def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
-        if "cluster" in query.subject:
+        if query.subject.get("cluster") == self.cluster:
             return HistorySeenFrom.results(self, query)
         if (key := repr(query)) not in self.answers:
             self.answers[key] = HistorySeenFrom.results(self, query)
@@ -78,7 +80,7 @@ def build_results_trigger(
                 summarised=nights.get(invocation.invocation, ()),
             )
             return lambda history, deliveries, now: decide(
-                history=_SharingReader(history, directory, answers), deliveries=deliveries, now=now
+                history=_SharingReader(history, directory, cluster_of(invocation), answers), deliveries=deliveries, now=now
             )
 
         return [_with_project(routing, trigger_for(*one)) for one in stored]
