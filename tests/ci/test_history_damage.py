@@ -79,7 +79,7 @@ def slack(team, monkeypatch):
     monkeypatch.setenv("SLACK_TOKEN", fake.token)
     with serve_in_thread(fake) as address:
         channel = f'{{id: chat, slack: {{channel: C0123456789, token: {{env: SLACK_TOKEN}}, api: "{address}/api"}}}}'
-        route = "{id: all, to: [chat], on: [first-failure, still-failing, changed, gate-blocked]}"
+        route = "{id: all, to: [chat]}"
         Path("routes.yaml").write_text(f"version: 1\nchannels: [{channel}]\nroutes: [{route}]\n")
         team.add_settings("name: MeshKit\nroutes: routes.yaml\nspread: 0s")
         yield fake

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import re
 from pathlib import Path
 
 import pytest
@@ -20,6 +21,7 @@ from meshkit_chaos.history.notification_delivery_files import (
     is_delivery,
     latest_by_key,
     read_delivery,
+    select_deliveries,
 )
 from meshkit_chaos.history.remote_pull import pull
 from meshkit_chaos.history.remote_push import push
@@ -209,3 +211,12 @@ def test_old_threads_are_pruned(tmp_path: Path) -> None:
         assert remove_deliveries(history, old) == 3
         assert {one.key for one in history.deliveries()} == {"v1:b", "v1:c"}
         assert verify_history(history).problems == ()
+
+
+def test_old_summaries_are_not_selected_in_any_state() -> None:
+    """An earlier release stored the pending state without its day, and pulling only that state would send it again."""
+    pending, delivered = (encode_delivery(structs.replace(one, occasion="summary"))[0] for one in (PENDING, DELIVERED))
+    failure = encode_delivery(structs.replace(DELIVERED, key="v1:b", occasion="first-failure"))[0]
+    names = [re.sub(r"/\d\d/(\w+-)", r"/\1", pending), delivered, failure]
+    assert select_deliveries(names, since=DELIVERED.at) == names
+    assert select_deliveries(names, since=DELIVERED.at + 86_400 * 10**9) == [failure]

@@ -34,6 +34,7 @@ from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.database import open_postgres
 from meshkit_chaos.history.index_reader import load_invocation
 from meshkit_chaos.history.optional_table_creation import OPTIONAL_TABLES
+from meshkit_chaos.history.result_import_and_storage import index_record
 from meshkit_chaos.history.run_invalidations import Mark
 from meshkit_chaos.history.storage_url_opener import open_history_at
 
@@ -151,7 +152,11 @@ def test_invalidation_survives_a_concurrent_update(location: str, tmp_path: Path
             marks.append(pool.submit(history.mark, run, counts=False, reason="wrong build", by="sre"))
             wait({marks[0]}, timeout=1)  # until it blocks on our lock or finishes
 
-        assert history.add(write_results_dir(whole, tmp_path / "after"), hook=mark_meanwhile).status == "grew"
+        with history.database.writing() as connection:
+            record = evaluate_evidence(whole).record
+            index_locks_and_writes.lock_invocation(connection, record.invocation.invocation)
+            index_record(connection, record)
+            mark_meanwhile()
         assert marks[0].result(timeout=300).run == run
         assert history.add(write_results_dir(whole, tmp_path / "again")).status == "known"
         assert [one.invalidated for result in all_results(history) for one in result.runs if one.run == run] == ["wrong build"]

@@ -76,13 +76,14 @@ def encode_delivery(delivery: DeliveryRecord) -> tuple[str, bytes]:
     return f"deliveries/{folder}/{name}", data
 
 
-def is_summary_before(name: str, at: int) -> bool:
-    """Return whether a file records a summary from a day before that of ``at`` (ns). No later night needs such a record.
+def select_deliveries(names: Iterable[str], *, since: int) -> list[str]:
+    """Return the delivery records among these files, except for the summaries from before the day of ``since`` (ns).
 
-    Only summaries have a directory for their day.
+    No later night needs those. Only summaries have a directory for their day. All states of one are left out together.
     """
-    folder = name.split("/")[1:-1]
-    return len(folder) == 3 and is_delivery(name) and "-".join(folder) < format_iso(at)[:10]
+    found, day = list(filter(None, map(_NAME.fullmatch, names))), format_iso(since)[:10].split("-")
+    old = {one[1] for one in found if len(folder := one[0].split("/")[1:-1]) == len(day) and folder < day}
+    return [one[0] for one in found if one[1] not in old]
 
 
 def read_delivery(name: str, data: bytes) -> DeliveryRecord:

@@ -16,7 +16,7 @@ from meshkit_chaos.history.file_store import FileStore, read_files, require_cont
 from meshkit_chaos.history.gate_decision_file_names import decided_at, used_override
 from meshkit_chaos.history.invocation_records import InvocationRecord, decode_record
 from meshkit_chaos.history.member_log_archives import log_archive_name
-from meshkit_chaos.history.notification_delivery_files import is_delivery, is_summary_before
+from meshkit_chaos.history.notification_delivery_files import is_delivery, select_deliveries
 from meshkit_chaos.history.outage_retry import HistoryAway
 from meshkit_chaos.history.partial_pull import PartialPull
 from meshkit_chaos.history.pull_status import UNKNOWN_RESULT, Damage, PullStatus, read_pull_status, write_pull_status
@@ -55,7 +55,10 @@ def pull(
     selected = {one.invocation for one in (partial.select_records(records) if partial else records)}
     recorded = {one.bundle for one in records if one.invocation in selected}
     write_pull_status(history.store, PullStatus(is_partial=is_partial, failure=f"the pull from {remote.where} did not finish"))
-    importer.import_small_files(name for name in theirs.names - ours.names if _is_needed(name, partial, commits))
+    deliveries = select_deliveries(theirs.names, since=partial.since if partial else 0)
+    importer.import_small_files(
+        {*deliveries, *(name for name in theirs.names if _is_needed(name, partial, commits))} - ours.names
+    )
     unknown = (wanted - theirs.records.keys() - ours.records.keys()) | importer.import_records(recorded)
     if partial:
         named = {*partial.invocations, *(name for one in partial.digests for name in history.invocations_with_binary(one))}
@@ -74,7 +77,7 @@ def pull(
 
 
 def _is_needed(name: str, partial: PartialPull | None, commits: Collection[str]) -> bool:
-    """Return whether a pull needs a file that is not a bundle, a record or a log archive."""
+    """Return whether a pull needs a file as a mark, an announcement, a decision or the marker of a lost record."""
     since = partial.since if partial else 0
     if name.startswith(("runs/", "records/", "logs/", "dropped/")):  # most names, so this saves time
         return False
@@ -82,7 +85,7 @@ def _is_needed(name: str, partial: PartialPull | None, commits: Collection[str])
         return at >= since or used_override(name)
     if commit := announced_commit_key(name):
         return not since or commit in commits
-    return is_mark(name) or bool(parse_lost_marker(name)) or (is_delivery(name) and not is_summary_before(name, since))
+    return is_mark(name) or bool(parse_lost_marker(name))
 
 
 class _Importer:

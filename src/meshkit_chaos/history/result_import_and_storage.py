@@ -6,7 +6,7 @@ them, and each invocation is indexed in one transaction.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from types import TracebackType
@@ -19,7 +19,6 @@ from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import JournalDamaged, UsageError
 from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history.bundle_evaluation import DocumentRenderer, EvaluatedBundle, evaluate_evidence, no_documents
-from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.evidence_archives import collect_evidence, month_of, pack_bundle
 from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG, Evidence, digest
@@ -33,12 +32,6 @@ from meshkit_chaos.history.run_invalidations import Mark, encode_mark, read_mark
 from meshkit_chaos.history.stored_files import StoredFiles, find_damage, store_intact
 
 ImportStatus = Literal["new", "grew", "known", "older"]
-TransactionHook = Callable[[Connection, PastInvocation, tuple[PastScenario, ...], ImportStatus], None]
-"""A callback for additional writes in an import's transaction, so that both are committed or neither."""
-
-
-def no_transaction_hook(*_: object) -> None:
-    """Do nothing. This is the default hook for additional writes during an import."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,19 +70,16 @@ class History(IndexReader):
     def close(self) -> None:
         self.database.close()
 
-    def add(
-        self, out: Path, *, documents: DocumentRenderer = no_documents, hook: TransactionHook = no_transaction_hook
-    ) -> ImportOutcome:
+    def add(self, out: Path, *, documents: DocumentRenderer = no_documents) -> ImportOutcome:
         """Import the results in a directory, and replace any damaged files of theirs.
 
-        Importing twice has no effect. ``hook`` is called only if the index changes. Raises JournalDamaged if the directory
-        holds no invocation, and HistoryProblem for a leaked secret.
+        Importing twice has no effect. Raises JournalDamaged without an invocation, and HistoryProblem for a leaked secret.
         """
         evidence = collect_evidence(out)
         if INVOCATION_LOG not in evidence:
             raise JournalDamaged(f"{out} contains no {INVOCATION_LOG}", hint="pass the directory that you used as --out")
         added = self.database.retry(self._find_stored_copy, out, evidence)
-        added = added or self.database.retry(self._import, evaluate_evidence(evidence, documents, out=out), hook)
+        added = added or self.database.retry(self._import, evaluate_evidence(evidence, documents, out=out))
         logs = collect_logs(out, evidence)
         if logs.files and added.status != "older":
             store_intact(self.store, dict([pack_logs(added.bundle, logs)]))
@@ -109,7 +99,7 @@ class History(IndexReader):
         is_whole = not decode_record(record, require_content(files[record])).damage
         return ImportOutcome(invocation=started.invocation, status="known", bundle=bundle) if is_whole else None
 
-    def _import(self, evaluated: EvaluatedBundle, hook: TransactionHook) -> ImportOutcome:
+    def _import(self, evaluated: EvaluatedBundle) -> ImportOutcome:
         record, name = evaluated.record, evaluated.invocation.invocation
         reports = {blob_name(data): data for data in evaluated.documents.values()}
         store_intact(self.store, {record.name: encode_record(record), record.bundle: evaluated.data, **reports})
@@ -119,7 +109,6 @@ class History(IndexReader):
             other = index_locks_and_writes.bundle_of(connection, name)
             if (status := self._compare_copies(record, other)) in ("new", "grew"):
                 index_record(connection, record, evaluated.documents)
-                hook(connection, record.invocation, record.scenarios, status)
         if status in ("new", "grew"):
             self.store.add(reports)  # a prune may have removed them before they were indexed
         problem = record.damage
