@@ -1,15 +1,16 @@
-"""Measure the time and traffic that a nightly CI job spends on a history in a git branch.
+"""Measure how the cost of ``ci report`` and ``ci gate`` grows with a history in a git branch.
 
-``python bench/nightly_overhead.py [--nights 10 1000] [--repeats 3]`` runs the job's commands against git over HTTP on loopback.
-Each night has a commit, five simulated scenarios, a gate decision and a delivery record. One night in fifty fails.
+``python bench/nightly_overhead.py [--clusters 1 20] [--nights 10 365] [--repeats 3]`` runs both jobs against git over HTTP on
+loopback. Every bundle is a copy of one real run of the etcd example, with its logs. Each night has a commit, an announcement, two
+decisions and a summary. On one night in fifty, one cluster fails.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
-import hashlib
 import os
+import re
 import shutil
 import statistics
 import subprocess
@@ -17,25 +18,36 @@ import sys
 import tempfile
 import threading
 import time
+from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
-sys.path.extend(str(Path(__file__).parents[1] / "tests" / name) for name in ("", "history", "gate", "run"))
+sys.path.append(str(Path(__file__).parents[1] / "tests" / "history"))
 
 from git_http_server import Traffic, serve_git
-from history_builder import add_invocation, open_test_history
-from life_model import MESH, POLICY, ROUTES, SCENARIO, SCENARIOS
-from life_oracle import Scenario
 from msgspec import structs
 
-from meshkit_chaos.gate.stored_decisions import StoredDecisions, store_decision
+from meshkit_chaos.clock import ManualClock, ulid
+from meshkit_chaos.gate.stored_decisions import StoredDecisions
 from meshkit_chaos.git import config_variables
-from meshkit_chaos.history.evidence_archives import collect_evidence
-from meshkit_chaos.history.notification_delivery_files import encode_delivery
+from meshkit_chaos.history.announcement_files import announcement_name
+from meshkit_chaos.history.evidence_archives import pack_bundle, unpack_bundle
+from meshkit_chaos.history.file_store import FolderStore
+from meshkit_chaos.history.gate_decision_file_names import decision_name
+from meshkit_chaos.history.invocation_records import InvocationRecord, encode_record
+from meshkit_chaos.history.member_log_archives import log_archive_name
+from meshkit_chaos.history.notification_delivery_files import encode_delivery, read_delivery
+from meshkit_chaos.history.storage_url_opener import open_remote_store
+from meshkit_chaos.history.stored_files import StoredFiles
+from meshkit_chaos.json_codec import decode, encode
 
 DAY = 86_400 * 10**9
-GATE = "gate check --policy-ref main --overrides-ref main --subject commit=main"
-PULLS = {"partial": "--passes-since 30d --commit main --no-logs", "full": ""}
+TOOL = (sys.executable, "-m", "meshkit_chaos")
+ROUTES = """version: 1
+channels: [{id: own, webhook: {url: {env: HOOK}, secret: {env: HOOK_SECRET}}}]
+routes: [{id: all, to: [own]}]
+nightly: {trigger: nightly}
+"""
 
 
 class Webhook(BaseHTTPRequestHandler):
@@ -46,92 +58,154 @@ class Webhook(BaseHTTPRequestHandler):
         self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n")
 
 
-def tool(line: str, *, code: int = 0) -> None:
-    done = subprocess.run([sys.executable, "-m", "meshkit_chaos", *line.split()], capture_output=True, text=True, check=False)
-    if done.returncode != code:
-        sys.exit(f"{line}: {done.stdout}{done.stderr}")
+def tool(line: str) -> tuple[float, float, float]:
+    """Run a command, and return its seconds, its CPU seconds and its peak memory in MB, with those of git."""
+    with tempfile.TemporaryFile("w+") as log:
+        started, process = time.perf_counter(), subprocess.Popen([*TOOL, *line.split()], stdout=log, stderr=log)
+        _, status, used = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+        if process.returncode:
+            log.seek(0)
+            sys.exit(f"{line}: {log.read()}")
+        return time.perf_counter() - started, used.ru_utime + used.ru_stime, used.ru_maxrss / 1024
 
 
-def git(line: str) -> None:
-    subprocess.run(["git", "-c", "user.name=Jo", "-c", "user.email=jo@example.org", *line.split()], check=True)
+def git(line: str) -> str:
+    words = ["git", "-c", "user.name=Jo", "-c", "user.email=jo@example.org", *line.split()]
+    return subprocess.run(words, check=True, capture_output=True, text=True).stdout
 
 
-def create_project() -> None:
-    """Commit a project, and record a red night, a green night, and a history with a real decision and delivery."""
-    scenarios = (SCENARIO.format(one=Scenario(number, f"s{number}", 2)) for number in range(5))
-    Path("chaos-scenarios.yaml").write_text(SCENARIOS + "".join(scenarios))
-    Path("chaos-gate.yaml").write_text(POLICY)
-    Path("chaos-notify.yaml").write_text(ROUTES % "mesh")
-    Path("mesh.yaml").write_text(MESH % 3)
-    tool("run --out red --subject branch=main", code=1)
-    Path("mesh.yaml").write_text(MESH % 1)
-    for line in ("init -q -b main", "add *.yaml", "commit -qm Start"):
+def create_project(clusters: int, nights: int) -> None:
+    """Commit a project with a commit for each night, and record tonight's results in ``../tonight`` and ``../sample``."""
+    for line in ("init -q --bare -b main ../origin.git", "init -q -b main", "remote add origin ../origin.git"):
         git(line)
-    tool("run --out green --subject branch=main --subject commit=main")
-    for line in ("notify send red", "history import green", GATE):
-        tool(f"{line} --history sample")
+    tool("init")
+    Path(".gitignore").write_text("/chaos-*/\n")
+    Path("chaos-notify.yaml").write_text(ROUTES)
+    environment = re.search(r"^environment: (\S+)", Path("chaos-scenarios.yaml").read_text(), re.MULTILINE)[1]
+    listed = "".join(f"  - {{id: c{number}, environment: {environment}}}\n" for number in range(clusters))
+    Path("chaos-project.yaml").write_text(f"version: 1\nname: mesh\nroutes: chaos-notify.yaml\nspread: 0s\nclusters:\n{listed}")
+    for night in range(nights):
+        Path("code").write_text(str(night))
+        git("add --all")
+        git("commit -qm Change")
+    git("push -q origin main")
+    sample = f"--trusted-branch main --history {Path('../sample').resolve()}"
+    tool(f"ci start {sample}")
+    tool("ci run --trusted-branch main --cluster c0")
+    (log,) = Path("chaos-results").glob("*/invocation.jsonl")
+    for number in range(clusters):
+        changes = new_ids(log.read_bytes(), time.time_ns()) | {b'"c0"': b'"c%d"' % number}
+        for file in Path(shutil.copytree(log.parent, f"../tonight/{number}")).rglob("*.json*"):
+            file.write_bytes(replace_all(file.read_bytes(), changes))
+    tool(f"ci report ../tonight {sample}")
+
+
+def new_ids(log: bytes, at: int) -> dict[bytes, bytes]:
+    return {old: ulid(ManualClock(wall_ns=at)).encode() for old in re.findall(rb'"(?:invocation|run)":"(\w{26})"', log)}
+
+
+def replace_all(data: bytes, changes: dict[bytes, bytes]) -> bytes:
+    for old, new in changes.items():
+        data = data.replace(old, new)
+    return data
+
+
+def copy_night(sample: FolderStore, age: int, commit: str) -> Iterator[tuple[str, bytes]]:
+    """Yield tonight's stored files as those of an earlier night."""
+    files = StoredFiles(sample, sample.names())
+    for number, record in enumerate(files.read_records(files.bundles)):
+        evidence, at = unpack_bundle(record.bundle, sample.read(record.bundle)), record.invocation.at - age * DAY
+        changes = new_ids(evidence["invocation.jsonl"], at) | {b"%d" % record.invocation.at: b"%d" % at}
+        changes[record.invocation.subject["commit"].encode()] = commit.encode()
+        changes |= {
+            one.encode(): os.urandom(len(one) // 2).hex().encode() for one in record.scenarios[0].context.system.values() if one
+        }
+        failure = {b'"pass"': b'"fail"'} if (age % 50, number) == (25, 0) else {}
+        copy = decode(replace_all(encode(record), changes | failure), InvocationRecord)
+        evidence = {name: replace_all(data, changes) if name.endswith("jsonl") else data for name, data in evidence.items()}
+        bundle, data = pack_bundle(evidence, invocation=copy.invocation.invocation, wall_ns=at)
+        copy = structs.replace(copy, bundle=bundle)
+        yield from ((bundle, data), (copy.name, encode_record(copy)))
+        yield log_archive_name(bundle), sample.read(log_archive_name(record.bundle))[:1000] + bundle.encode()  # never read
+    for second in range(2):
+        decision = structs.replace(StoredDecisions(sample).newest()[0], at=at + second * 10**9)
+        yield decision_name(encode(decision), at=decision.at, override=False), encode(decision)
+    for name in sample.names("announcements"):
+        yield announcement_name(data := replace_all(sample.read(name), changes), commit, ManualClock(wall_ns=at)), data
+    for delivery in {
+        one.key: one for one in (read_delivery(name, sample.read(name)) for name in sorted(sample.names("deliveries")))
+    }.values():
+        yield encode_delivery(
+            structs.replace(delivery, key=f"{delivery.key}-{age}", thread=f"night-{age}", at=at, state="delivered")
+        )
 
 
 def create_remote(nights: int) -> None:
-    """Fill the repository ``NIGHTS.git`` with copies of the recorded nights."""
-    red, green = collect_evidence(Path("red")), collect_evidence(Path("green"))
-    with open_test_history(Path("sample")) as sample, open_test_history(Path(f"past-{nights}")) as history:
-        decision, delivery = StoredDecisions(sample.store).newest()[0], sample.deliveries()[0]
-        for age in range(nights, 0, -1):
-            at, commit = time.time_ns() - age * DAY, hashlib.sha256(b"%d" % age).hexdigest()[:40]
-            add_invocation(history, green if age % 50 else red, at=at, branch="main", commit=commit)
-            store_decision(history.store, structs.replace(decision, at=at))
-            history.add_deliveries(dict([encode_delivery(structs.replace(delivery, key=commit, at=at))]))
-    git(f"init -q --bare {nights}.git")
-    git(f"-C {nights}.git config uploadpack.allowFilter true")
-    tool(f"history push git:{nights}.git --history past-{nights}")
+    """Fill the repository ``../served/NIGHTS.git`` with the nights before tonight."""
+    sample, commits = FolderStore(Path("../sample/artifacts")), git("rev-list HEAD").split()
+    git(f"init -q --bare ../served/{nights}.git")
+    git(f"-C ../served/{nights}.git config uploadpack.allowFilter true")
+    git(f"-C ../served/{nights}.git config receive.autogc false")
+    with open_remote_store(f"git:../served/{nights}.git") as remote:
+        files: dict[str, bytes] = {}
+        for age in range(nights - 1, 0, -1):
+            files.update(copy_night(sample, age, commits[age]))
+            if len(files) > 2000 or age == 1:
+                print(f"  storing night {nights - age} of {nights}", file=sys.stderr)
+                remote.add(files)
+                files = {}
 
 
-def measure_job(nights: int, pull_options: str) -> tuple[float, float, float]:
-    """Run the job with an empty local history and a fresh copy of the remote. Return its seconds, megabytes and requests."""
-    traffic = Traffic()
-    shutil.rmtree("chaos-history", ignore_errors=True)
-    with tempfile.TemporaryDirectory() as served, serve_git(Path(served), token="bench", traffic=traffic) as url:
-        shutil.copytree(f"{nights}.git", Path(served, "mesh.git"))
-        push, pull = f"history push git:{url}/mesh.git", f"history pull git:{url}/mesh.git {pull_options}"
-        started = time.perf_counter()
-        for line in ("history import green", push, pull, GATE, "notify send green", push):
-            tool(line)
-        return time.perf_counter() - started, traffic.size / 1e6, traffic.requests
+def measure_jobs(nights: int) -> dict[str, tuple[float, ...]]:
+    """Run both jobs, and then reset the branch. Return their seconds, CPU seconds, MB of memory and MB of download."""
+    traffic, found, tip = Traffic(), {}, git(f"-C ../served/{nights}.git rev-parse chaos-history")
+    with serve_git(Path("../served").resolve(), token="bench", traffic=traffic) as url:
+        for job in ("report ../tonight", "gate"):
+            before = traffic.downloaded
+            used = tool(f"ci {job} --trusted-branch main --history git:{url}/{nights}.git")
+            found[job.split()[0]] = *used, (traffic.downloaded - before) / 1e6
+    git(f"-C ../served/{nights}.git update-ref refs/heads/chaos-history {tip}")
+    return found
 
 
-def compare(sizes: list[int], repeats: int) -> None:
-    """Print the medians of alternating runs, and their ratios to the first row."""
-    create_project()
+def compare(clusters: int, sizes: list[int], repeats: int) -> None:
+    """Print the medians of alternating runs, and their ratios to those of the shortest history."""
+    create_project(clusters, max(sizes))
+    for folder in ("runs", "logs", "records"):
+        size = next(Path("../sample/artifacts", folder).rglob("*.gz")).stat().st_size
+        print(f"one file in {folder}: {size / 1000:.1f} kB")
     for nights in sizes:
         create_remote(nights)
-    cases = [(nights, pull) for pull in PULLS for nights in sizes]
-    rounds = [{case: measure_job(case[0], PULLS[case[1]]) for case in cases} for _ in range(repeats)]
-    medians = {case: [statistics.median(one[case][column] for one in rounds) for column in range(3)] for case in cases}
-    first = medians[cases[0]]
-    for (nights, pull), (seconds, size, requests) in medians.items():
-        print(
-            f"{nights:5} nights, {pull:7} pull: {seconds:5.1f} s ({seconds / first[0]:.1f}x), "
-            f"{size:5.2f} MB ({size / first[1]:.1f}x), {requests:.0f} requests"
-        )
+    rounds = [{nights: measure_jobs(nights) for nights in sizes} for _ in range(repeats)]
+    for job in ("report", "gate"):
+        medians = {n: [statistics.median(one[n][job][column] for one in rounds) for column in range(4)] for n in sizes}
+        for nights, values in medians.items():
+            cells = zip(values, ("s", "s of CPU", "MB of memory", "MB downloaded"), medians[sizes[0]], strict=True)
+            shown = ", ".join(f"{value:.2f} {unit} ({value / first:.1f}x)" for value, unit, first in cells)
+            print(f"{clusters} clusters, {nights} nights, ci {job}: {shown}")
     print(f"load average: {os.getloadavg()[1]:.1f}")
 
 
 def main() -> None:
-    """Run the comparison in a temporary directory."""
+    """Run the comparison in temporary directories."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--nights", type=int, nargs="+", default=[10, 1000])
+    parser.add_argument("--clusters", type=int, nargs="+", default=[1, 20])
+    parser.add_argument("--nights", type=int, nargs="+", default=[10, 365])
     parser.add_argument("--repeats", type=int, default=3)
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as folder, contextlib.chdir(folder), HTTPServer(("127.0.0.1", 0), Webhook) as hook:
+    for name in [name for name in os.environ if name.startswith(("MESHKIT_CHAOS_", "CHAOS_"))]:  # never use a real history
+        del os.environ[name]
+    with HTTPServer(("127.0.0.1", 0), Webhook) as hook:
         threading.Thread(target=hook.serve_forever, daemon=True).start()
-        for name in [name for name in os.environ if name.startswith("MESHKIT_CHAOS_")]:  # never write to a real history
-            del os.environ[name]
         os.environ.update(config_variables([("http.extraheader", "Authorization: bearer bench")]))
-        os.environ.update(
-            HOOK=f"http://127.0.0.1:{hook.server_port}", HOOK_SECRET="x" * 32, MESHKIT_CHAOS_STATE=f"{folder}/state"
-        )
-        compare(options.nights, options.repeats)
+        os.environ.update(HOOK=f"http://127.0.0.1:{hook.server_port}", HOOK_SECRET="x" * 32)
+        for clusters in options.clusters:
+            with tempfile.TemporaryDirectory() as folder:
+                os.environ["MESHKIT_CHAOS_STATE"] = f"{folder}/state"
+                Path(folder, "project").mkdir()
+                with contextlib.chdir(Path(folder, "project")):
+                    compare(clusters, options.nights, options.repeats)
         hook.shutdown()
 
 

@@ -19,6 +19,7 @@ class Traffic:
 
     requests: int = 0
     size: int = 0
+    downloaded: int = 0
 
 
 def token_in(header: str) -> str:
@@ -54,6 +55,7 @@ def serve_git(root: Path, *, token: str, traffic: Traffic | None = None) -> Iter
             if traffic is not None:
                 traffic.requests += 1
                 traffic.size += len(request) + len(reply.stdout)
+                traffic.downloaded += len(reply.stdout)
             self.wfile.write(b"HTTP/1.0 " + (b"" if reply.stdout.startswith(b"Status: ") else b"200 OK\r\n"))
             self.wfile.write(reply.stdout.removeprefix(b"Status: "))
 
