@@ -22,6 +22,7 @@ from log_builder import write_results_with_logs
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.page_router import Site
+from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress, RunWatcher
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
 from meshkit_chaos.gate.override_data_model import Accepted, Override, Overrides
@@ -71,9 +72,8 @@ class BrowserTestSite:
     def site(self, *, served: bool) -> Site:
         settings = msgspec.structs.replace(self.sources.settings, served=served)
         shown: dict[str, Any] = {"in_progress": self.underway} if served else {}
-        parts = {
-            name: getattr(self.sources, name) for name in ("reader", "clock", "evidence", "logs", "gate_files", "deliveries")
-        }
+        names = ("reader", "clock", "evidence", "logs", "download", "gate_files", "deliveries")
+        parts = {name: getattr(self.sources, name) for name in names}
         return Site(DataSources(settings=settings, **parts, **shown))
 
     def underway(self) -> tuple[RunInProgress, ...]:
@@ -92,14 +92,13 @@ class BrowserTestSite:
         from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: PLC0415  # as above
         from meshkit_chaos.dashboard.server.app import ServerComponents  # noqa: PLC0415  # as above
         from meshkit_chaos.dashboard.server.json_api_endpoints import Api  # noqa: PLC0415  # needs the packages that dashboard_server checks for
-        from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download  # noqa: PLC0415  # as above
 
         feeds = StatusFeeds(self.sources)
         return ServerComponents(
             site=self.site(served=True),
             feeds=feeds,
             api=Api(self.sources.reader, feeds, self.sources.evidence),
-            download=lambda path: load_download(self.held.database, self.held.store, path),
+            download=self.sources.download,
             watch=self.watch,
         )
 
@@ -128,6 +127,7 @@ def open_browser_test_site(folder: Path) -> Iterator[BrowserTestSite]:
             clock=ManualClock(wall_ns=NOW),
             evidence=lambda name: open_stored_results(held.database, held.store, name),
             logs=lambda name: read_logs(held.database, held.store, name),
+            download=lambda path: load_download(held.database, held.store, path),
             gate_files=GateFiles(overrides=lambda: people, log=_make_gate_log),
             deliveries=lambda count: _deliveries()[:count],
         )

@@ -73,16 +73,16 @@ def test_overview_pages_are_written_after_their_targets() -> None:
 
 
 def test_ingest_during_export_leaves_no_broken_links() -> None:
-    """Overview pages are rendered last and include a late result, so that result's own pages are written before them."""
+    """A result that arrives after the pages were selected is shown, without a link to a page that was not written."""
     held = make_history(*(make_result("pass", hours=2 + 24 * night, invocation=f"I{night}") for night in range(3)))
     made = Site(DataSources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
-    late = make_result("fail", hours=1, invocation="LATE", scenario="network-cut", runs=(make_run("fail", prefix="LATE"),))
+    late = make_result("fail", hours=1, invocation="LATE", runs=(make_run("fail", prefix="LATE"),))
     written = {}
     for path, text in made.every():
         written[path] = text
-        if len(written) == 1 or path == page_url_paths.scenario_page("leader-killed"):
+        if len(written) == 1:
             held.add(make_invocation([late]), [late])
-    assert page_url_paths.invocation_page("LATE") in written[page_url_paths.GRID]
+    assert 'aria-disabled="true">' in written[page_url_paths.scenario_page("leader-killed")]
     links = {
         posixpath.normpath(posixpath.join(posixpath.dirname(path), link.partition("#")[0].partition("?")[0]))
         for path, text in written.items()

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from functools import partial
-from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +13,7 @@ from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.cli.project_defaults import LISTED_POLICY_FILE, existing_overrides, from_project
 from meshkit_chaos.dashboard.data_source_assembly import build_sources
+from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_store_opener import open_history, open_project_history
@@ -77,9 +75,10 @@ def dashboard_command() -> None:
 @click.option(
     "--drawn",
     type=click.IntRange(0),
-    default=200,
+    default=DEFAULT_PAGES,
     show_default=True,
-    help="Draw metric charts for this many of the newest runs. Older runs show only a summary.",
+    help="Export pages with metric charts for this many recent runs, preferring runs that did not pass. Other runs show only a "
+    "summary.",
 )
 @click.option(
     "--evidence", "files", is_flag=True, help="Also export the journals, samples and member logs of the exported runs."
@@ -89,8 +88,7 @@ def export_command(folder: Path, history: str, artifacts: str | None, drawn: int
     """Export the dashboard as static files into DIR, which must be new, empty or an earlier export."""
     from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.page_router import Site  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.static_export import collect_evidence_files, export_site  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.static_export import export_site  # noqa: PLC0415  # start-up time
 
     def log_progress(count: int) -> None:
         """Log the number of pages written, at regular intervals."""
@@ -99,10 +97,8 @@ def export_command(folder: Path, history: str, artifacts: str | None, drawn: int
 
     with open_project_history(history, artifacts=artifacts, name=shown["project"]) as opened:
         made_of = build_sources(opened, files=files, **shown)
-        get = partial(load_download, opened.database, opened.store)
-        beside = collect_evidence_files(made_of.reader, get, max_runs=drawn) if files else ()
-        more: Iterable[tuple[str, str | bytes]] = chain(StatusFeeds(made_of).render_all_badges(), beside)
-        pages = export_site(Site(made_of), folder, progress=log_progress, max_charts=drawn, extra_files=more)
+        badges = StatusFeeds(made_of).render_all_badges()
+        pages = export_site(Site(made_of), folder, progress=log_progress, max_runs=drawn, extra_files=badges)
     if form == "json":
         click.echo(format_json({"folder": str(folder), "pages": pages}))
     else:

@@ -42,6 +42,7 @@ def build_sources(
     from meshkit_chaos.dashboard.cache.query_cache import CachedReader  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import serialize_evidence_access  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.audit_log import GateLog  # noqa: PLC0415  # start-up time
     from meshkit_chaos.gate.stored_decisions import StoredDecisions  # noqa: PLC0415  # start-up time
@@ -57,10 +58,9 @@ def build_sources(
     gate_log = GateLog(log) if log is not None else None
     clock = SystemClock()
     newest_gate = BackgroundGate(history.database.state, clock) if served else GateDecider()
+    overview = DatabaseOverview(history.database)
     return DataSources(
-        reader=RenamingReader(
-            CachedReader(DatabaseOverview(history.database), history.database.state, partial(changed_since, history.database))
-        ),
+        reader=RenamingReader(CachedReader(overview, history.database.state, partial(changed_since, history.database))),
         settings=DashboardSettings(project=project, policy=rules, compare=compare, served=served, files=files),
         clock=clock,
         is_ancestor=lru_cache(maxsize=8192)(_is_ancestor),
@@ -68,6 +68,8 @@ def build_sources(
         release_gate=BackgroundGate(history.database.state, clock, traffic=newest_gate.traffic) if served else GateDecider(),
         evidence=serialize_evidence_access(lambda invocation: open_stored_results(history.database, history.store, invocation)),
         logs=lambda invocation: read_logs(history.database, history.store, invocation),
+        download=partial(load_download, history.database, history.store),
+        daily_totals=overview.daily_totals,
         deliveries=Outbox(history.database).newest,
         in_progress=(lambda: RunWatcher(runs, clock).poll().runs) if runs is not None else None,
         gate_files=GateFiles(

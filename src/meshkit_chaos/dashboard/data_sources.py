@@ -22,10 +22,11 @@ from meshkit_chaos.dashboard.shared.dirty_environment_warnings import (
     find_environment_states,
     find_unclean_clusters,
 )
+from meshkit_chaos.dashboard.shared.evidence_file_downloads import Download
 from meshkit_chaos.dashboard.shared.night_columns import NightColumn, build_night_columns
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
 from meshkit_chaos.dashboard.shared.template_renderer import render_template
-from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.errors import ChaosError, HistoryProblem
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog, verify_log
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
@@ -36,6 +37,7 @@ from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.gate.stored_decisions import merge_stored_decisions
 from meshkit_chaos.history.data_model import HistoryReader, OverviewReader, PastInvocation
 from meshkit_chaos.history.member_log_archives import LogArchive
+from meshkit_chaos.history.overview_table_cells import DailyTotal
 from meshkit_chaos.history.scenario_renames import without_renames
 from meshkit_chaos.history.timeline import AncestryCheck, in_commit_order, unknown_ancestry
 from meshkit_chaos.notify.delivery_types import Delivery
@@ -131,7 +133,8 @@ class DataSources:
 
     ``in_progress`` returns the runs in progress, or is None if they are not followed. ``deliveries`` returns the newest
     deliveries, up to a count. ``gate`` provides the gate's decision on the newest build, and ``release_gate`` the one on the
-    newest release if that is another build. ``is_ancestor`` provides the order of commits.
+    newest release if that is another build. ``is_ancestor`` provides the order of commits. ``download`` loads a
+    file by its path below ``evidence/``, and ``daily_totals`` adds up the runs of some scenarios on a branch.
     """
 
     reader: OverviewReader
@@ -139,6 +142,8 @@ class DataSources:
     clock: Clock
     evidence: EvidenceOpener = no_evidence
     logs: LogsLoader = no_logs
+    download: Callable[[str], Download | None] = lambda _path: None
+    daily_totals: Callable[[Sequence[str], str], Sequence[DailyTotal]] = lambda _scenarios, _branch: ()
     gate_files: GateFiles = GateFiles()
     in_progress: Callable[[], tuple[RunInProgress, ...]] | None = None
     deliveries: Callable[[int], tuple[Delivery, ...]] = no_deliveries
@@ -157,24 +162,27 @@ class DataSources:
             project=self.settings.project,
             generated_at=generated_at,
             extra_pages=extra_pages,
+            exported=not self.settings.served,
             **values,
         )
 
     @contextmanager
-    def opened(self, invocation: str, *, wanted: bool = True) -> Iterator[tuple[Results | None, str]]:
-        """Unpack an invocation's evidence archive, and yield its results, or None with the reason why they are unavailable.
-
-        If ``wanted`` is false, the archive is not opened.
-        """
-        if not wanted:
-            yield None, "this export includes charts only for its newest runs"
-            return
+    def opened(self, invocation: str) -> Iterator[tuple[Results | None, str]]:
+        """Unpack an invocation's evidence archive, and yield its results, or None with the reason why they are unavailable."""
         with ExitStack() as stack:
             try:
                 results, missing = stack.enter_context(self.evidence(invocation)), ""
-            except HistoryProblem as problem:
+            except ChaosError as problem:
                 results, missing = None, problem.message
             yield results, missing
+
+    def load_intact_file(self, url: str) -> bytes | None:
+        """Return the download at a URL that is relative to the site's root, or None if it is missing or damaged."""
+        try:
+            file = self.download(url.removeprefix(page_url_paths.EVIDENCE_FOLDER))
+        except HistoryProblem:
+            return None
+        return file.data if file is not None else None
 
     def load_member_logs(self, invocation: str) -> tuple[LogArchive | None, str]:
         """Return the logs of an invocation's members, or None with the reason why they cannot be shown."""

@@ -1,21 +1,24 @@
 """Maps paths to the dashboard's pages.
 
-The server renders one page at a time, and the export renders all of them.
+The server renders one page at a time, and the export renders a bounded selection.
 
 A page that does not exist is None, never an empty page.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+import re
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from itertools import chain
 from typing import Final
 
 from meshkit_chaos.dashboard.binaries.page import render_binaries_page
 from meshkit_chaos.dashboard.compare.page import render_compare_page
 from meshkit_chaos.dashboard.coverage.page import render_coverage_page
 from meshkit_chaos.dashboard.data_sources import DataSources
+from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES, ExportSelection, select_pages
 from meshkit_chaos.dashboard.gate.page import render_gate_page
-from meshkit_chaos.dashboard.invocation.page import render_invocation_page, render_loaded_invocation
+from meshkit_chaos.dashboard.invocation.page import render_invocation_page
 from meshkit_chaos.dashboard.notification_status.page import (
     render_all_deliveries_subpages,
     render_deliveries_page,
@@ -23,15 +26,10 @@ from meshkit_chaos.dashboard.notification_status.page import (
 )
 from meshkit_chaos.dashboard.release_readiness.page import READINESS_VIEWS, render_readiness_page
 from meshkit_chaos.dashboard.results_grid.page import render_all_grid_subpages, render_grid_page, render_grid_subpage
-from meshkit_chaos.dashboard.run.page import render_all_run_pages, render_live_page, render_run_page
-from meshkit_chaos.dashboard.scenario.page import (
-    render_all_older_results_pages,
-    render_older_results_page,
-    render_scenario_page,
-)
+from meshkit_chaos.dashboard.run.page import render_live_page, render_run_page, render_run_pages
+from meshkit_chaos.dashboard.scenario.page import render_older_results_page, render_scenario_page
 from meshkit_chaos.dashboard.search.page import render_search_page
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
 
 PAGES: Final[Mapping[str, Callable[[DataSources, str, Mapping[str, str]], str | None]]] = {
     page_url_paths.READINESS: render_readiness_page,
@@ -58,9 +56,11 @@ PAGES_BY_FOLDER: Final[Mapping[str, Callable[[DataSources, str, str, Mapping[str
 Each also receives the name.
 """
 NO_PARAMETERS: Final[Mapping[str, str]] = {}
+_OPTIONAL_LINK: Final = re.compile(r' href="(?:\.\./)*((?:run|invocation|older|grid)/[^"#]+)[^"]*"')
+"""A link to a page that an export may leave out. Quotes in text are escaped, so only markup can match."""
 _ERROR_TEXTS: Final = {
     400: ("Bad request", "the request is invalid"),
-    404: ("Page not found", "it does not exist, or its results were pruned"),
+    404: ("Page not found", "it does not exist, or the history no longer has it"),
     503: ("History unavailable", "the results are unknown, which does not count as a pass"),
 }
 
@@ -95,41 +95,45 @@ class Site:
         values = {"status": status, "meaning": meaning, "error": error, "hint": hint}
         return self._sources.page("problem.html.j2", page_path=page_path, title=title, **values)
 
-    def every(self, *, max_charts: int | None = None) -> Iterator[tuple[str, str]]:
-        """Yield the path and HTML of every dashboard page, for a static export.
+    def select(self, max_runs: int = DEFAULT_PAGES) -> ExportSelection:
+        """Select the invocations and runs that get their own pages in a static export."""
+        return select_pages(self._sources.reader, max_runs)
 
-        Overviews come last, so that an interrupted export has no dead links. Runs that are imported in the meantime get their
-        pages before the overviews that link to them. ``max_charts`` is the number of newest runs that get charts from their
-        evidence, or None for all. The pages of other runs show only data from the index.
+    def downloads(self, selection: ExportSelection) -> Iterator[tuple[str, bytes]]:
+        """Yield the path and content of the intact evidence and log archives that the selected runs' pages offer."""
+        for invocation in selection.runs if self._sources.settings.files else ():
+            for make_url in (page_url_paths.evidence_url, page_url_paths.logs_url):
+                path = make_url(invocation, page_path="")
+                if (data := self._sources.load_intact_file(path)) is not None:
+                    yield path, data
+
+    def every(self, selection: ExportSelection | None = None) -> Iterator[tuple[str, str]]:
+        """Yield the path and HTML of every page of a static export, in which links to other pages are disabled.
+
+        Overviews come last, so that an interrupted export has no index page with dead links.
         """
-        reader, written = self._sources.reader, set[str]()
-        yield from self._render_invocations(written, max_charts=max_charts)
-        for known in reader.known():
-            yield from render_all_older_results_pages(self._sources, known.scenario, page_size=SCENARIO_RESULTS)
-        yield from render_all_grid_subpages(self._sources)
-        yield from render_all_deliveries_subpages(self._sources)
-        overviews_last = list(self._render_paths(sorted(PAGES, key=lambda path: path == page_url_paths.READINESS)))
-        names = (name for known in reader.known() for name in (known.scenario, known.was) if name)
-        yield from self._render_paths(page_url_paths.scenario_page(name) for name in dict.fromkeys(names))
-        yield from self._render_invocations(written, max_charts=max_charts)
-        yield from overviews_last
-
-    def _render_invocations(self, written: set[str], *, max_charts: int | None) -> Iterator[tuple[str, str]]:
-        """Yield the path and HTML of each invocation not yet in ``written``, and of its runs, updating ``written``."""
-        remaining = max_charts
-        for invocation in self._sources.reader.invocations():
-            if invocation.invocation in written:
-                continue
-            written.add(invocation.invocation)
-            found = self._sources.reader.invocation(invocation.invocation)
-            if found is None:
-                continue  # pruned in the meantime
-            yield from render_all_run_pages(self._sources, found, with_charts=remaining is None or remaining > 0)
-            path = page_url_paths.invocation_page(invocation.invocation)
-            yield path, render_loaded_invocation(self._sources, path, found)
-            runs = sum(len(one.runs) for one in found[1])
-            remaining = None if remaining is None else remaining - runs
+        sources, selection = self._sources, selection or self.select()
+        grids = dict(render_all_grid_subpages(sources, invocations=len(selection.invocations)))
+        invocations = [page_url_paths.invocation_page(name) for name in selection.invocations]
+        included = {*grids, *invocations, *map(page_url_paths.run_page, chain(*selection.runs.values()))}
+        # Rendered before the scenarios are listed, so that they link to none that is imported in the meantime.
+        overviews = list(self._render_paths(sorted(PAGES, key=lambda path: path == page_url_paths.READINESS)))
+        scenarios = dict.fromkeys(name for known in sources.reader.known() for name in (known.scenario, known.was) if name)
+        for path, text in chain(
+            chain.from_iterable(render_run_pages(sources, *runs) for runs in selection.runs.items()),
+            self._render_paths(invocations),
+            grids.items(),
+            render_all_deliveries_subpages(sources),
+            self._render_paths(map(page_url_paths.scenario_page, scenarios)),
+            overviews,
+        ):
+            yield path, _disable_links(text, included)
 
     def _render_paths(self, page_paths: Iterable[str]) -> Iterator[tuple[str, str]]:
         """Yield the path and HTML of each of these pages that exists."""
         return ((path, text) for path in page_paths if (text := self.page(path)) is not None)
+
+
+def _disable_links(html: str, included: Container[str]) -> str:
+    """Turn each link to an optional page that is not ``included`` into a disabled link, which keeps its content."""
+    return _OPTIONAL_LINK.sub(lambda link: link[0] if link[1] in included else ' role="link" aria-disabled="true"', html)

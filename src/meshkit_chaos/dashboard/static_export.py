@@ -9,7 +9,6 @@ symbolic links to directories. Nothing is written outside the directory.
 
 from __future__ import annotations
 
-import contextlib
 import fcntl
 import os
 from collections.abc import Callable, Iterable, Iterator
@@ -18,13 +17,9 @@ from itertools import chain
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.evidence_file_downloads import Download
-from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.data_model import OverviewReader
-
-EVIDENCE_FOLDER: Final = "evidence/"
+from meshkit_chaos.errors import UsageError
 
 MARKER_FILE: Final = ".meshkit-chaos-dashboard"
 _MARKER_HEADER: Final = b"made by meshkit-chaos dashboard export"
@@ -37,20 +32,20 @@ def export_site(
     folder: Path,
     *,
     progress: Callable[[int], None],
-    max_charts: int | None = None,
+    max_runs: int = DEFAULT_PAGES,
     extra_files: Iterable[tuple[str, str | bytes]] = (),
 ) -> int:
-    """Write every page and the ``extra_files`` into a directory, and return the number of files written.
+    """Write the pages, their downloads and the ``extra_files`` into a directory, and return the number of files written.
 
-    ``progress`` is called with the number of files written so far. ``max_charts`` is the number of newest runs that get charts,
-    or None for all runs.
+    ``progress`` is called with the number of files written so far. ``max_runs`` is the number of runs that get a page.
     """
     _reject_foreign_directory(folder)
     _create_directory(folder, root=folder)
     with _export_lock(folder) as marker:
         earlier, written, folders = set(marker.read().splitlines()[1:]), set[bytes](), {folder}
         _rewrite_marker(marker, earlier, folder)
-        for count, (path, text) in enumerate(chain(extra_files, site.every(max_charts=max_charts)), start=1):
+        selection = site.select(max_runs)
+        for count, (path, text) in enumerate(chain(extra_files, site.downloads(selection), site.every(selection)), start=1):
             file, name = folder / path, os.fsencode(path)
             if file.parent not in folders:
                 _create_directory(file.parent, root=folder)
@@ -153,25 +148,3 @@ def _remove_files(folder: Path, names: set[bytes]) -> None:
             if os.fsencode(file.relative_to(folder)) in names:
                 with _translate_write_errors(file):
                     file.unlink()
-
-
-def collect_evidence_files(
-    reader: OverviewReader, download: Callable[[str], Download | None], *, max_runs: int
-) -> Iterator[tuple[str, bytes]]:
-    """Yield the export path and content of the evidence and log archives of the newest runs.
-
-    Altered files are skipped. ``max_runs`` should equal the number of runs that get charts.
-    """
-    remaining = max_runs
-    for invocation in reader.invocations():
-        if remaining <= 0:
-            return
-        found = reader.invocation(invocation.invocation)
-        remaining -= sum(len(one.runs) for one in found[1]) if found is not None else 0
-        for path in (
-            page_url_paths.evidence_url(invocation.invocation, page_path=""),
-            page_url_paths.logs_url(invocation.invocation, page_path=""),
-        ):
-            with contextlib.suppress(HistoryProblem):
-                if path and (file := download(path.removeprefix(EVIDENCE_FOLDER))) is not None:
-                    yield path, file.data

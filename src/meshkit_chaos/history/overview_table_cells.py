@@ -1,11 +1,34 @@
-"""Summaries of scenario results as cells of an overview table."""
+"""Summaries of scenario results: cells of an overview table, and daily totals."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+from msgspec import Struct
+
 from meshkit_chaos.history.data_model import PastObjective, PastScenario, ResultCell
 from meshkit_chaos.history.injection_window_grouping import distinct_windows
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+
+
+class DailyTotal(Struct, frozen=True, kw_only=True, gc=False):
+    """A number of runs of one scenario that started on one day and have one verdict. Several totals may share all three.
+
+    ``day`` is midnight UTC. The verdict and the times belong to ``objective``, or the verdict to the whole run if that is
+    empty. ``timed`` runs measured a time, and ``endless`` of these have no upper bound: ``hi_sum`` and ``slowest`` use their
+    lower bound instead.
+    """
+
+    day: int
+    verdict: VerdictName
+    runs: int
+    objective: str = ""
+    timed: int = 0
+    endless: int = 0
+    lo_sum: int = 0
+    hi_sum: int = 0
+    slowest: int | None = None
+    limit: int | None = None
 
 
 def summarise_as_cell(result: PastScenario) -> ResultCell:

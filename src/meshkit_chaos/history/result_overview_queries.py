@@ -20,15 +20,17 @@ from meshkit_chaos.history import schema_compatibility_checks
 from meshkit_chaos.history.data_model import DeployedExecutable, OverviewReader, PastInvocation, ResultCell, RunContext
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.index_reader import SIMULATED_BINARIES, IndexReader
-from meshkit_chaos.history.index_tables import contexts, invocations, objectives, results, runs, strikes
+from meshkit_chaos.history.index_tables import contexts, invocations, objectives, results, runs, strikes, subjects
 from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET
-from meshkit_chaos.history.overview_table_cells import slowness_key
+from meshkit_chaos.history.overview_table_cells import DailyTotal, slowness_key
 from meshkit_chaos.history.row_mapping import invocation_from_row
+from meshkit_chaos.history.timeline import short_branch
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.tested_files.lists import FileList
 
 _SIMULATED: Final = runs.c.binaries.like(SIMULATED_BINARIES)
 _BATCH_SIZE: Final = 500
+_DAY: Final = 86_400 * 10**9
 _EXECUTABLES: Final = msgspec.json.Decoder(tuple[BinaryFacts, ...])
 _CONTEXT: Final = msgspec.json.Decoder(RunContext)
 _SUBJECT: Final = msgspec.json.Decoder(dict[str, str])
@@ -63,6 +65,60 @@ class DatabaseOverview(IndexReader, OverviewReader):
         """Return a short summary, for a cell of an overview table, of every scenario result of these invocations."""
         with self._database.reading() as connection:
             return tuple(cell for names in _batches(invocations) for cell in _load_cells(connection, names))
+
+    def daily_totals(self, scenarios: Sequence[str], branch: str) -> tuple[DailyTotal, ...]:
+        """Add up all runs of these scenarios on a branch, except invalidated runs and a developer's experiments."""
+        with self._database.reading() as connection:
+            query = _select_daily_totals(
+                scenarios, has_contexts=schema_compatibility_checks.is_readable(connection, "contexts")
+            )
+            return tuple(
+                msgspec.convert(row, DailyTotal, from_attributes=True)
+                for row in connection.execute(query)
+                if short_branch(row.branch or "") == branch and not _CONTEXT.decode(row.context or "{}").is_experiment
+            )
+
+
+def _select_daily_totals(scenarios: Sequence[str], *, has_contexts: bool) -> sa.Select[Any]:
+    """Build the query for the fields of ``DailyTotal``, which are further split by branch label and by context."""
+    branch = sa.select(subjects.c.value).where(subjects.c.invocation == results.c.invocation, subjects.c.key == "branch")
+    # A pipeline's result is never an experiment. Without its context, the results of all clusters fall into one group.
+    context = sa.select(contexts.c.context).where(
+        contexts.c.invocation == results.c.invocation,
+        contexts.c.scenario == results.c.scenario,
+        contexts.c.context.not_like('%"ci_run":"http%'),
+    )
+    counted = (
+        sa.select(
+            (results.c.at - results.c.at % _DAY).label("day"),
+            branch.scalar_subquery().label("branch"),
+            (context.scalar_subquery() if has_contexts else sa.cast(sa.null(), sa.Text)).label("context"),
+            runs.c.run,
+            runs.c.verdict,
+        )
+        .join_from(results, runs, runs.c.result == results.c.result)
+        .where(results.c.scenario.in_(scenarios), runs.c.invalidated == "")
+        .cte()
+    )
+    keys, times = (counted.c.day, counted.c.branch, counted.c.context), (objectives.c.lo, objectives.c.hi, objectives.c.limit)
+    rows = sa.union_all(
+        sa.select(*keys, objectives.c.name.label("objective"), objectives.c.verdict, *times).join_from(
+            counted, objectives, objectives.c.run == counted.c.run
+        ),
+        sa.select(*keys, sa.literal_column("''"), counted.c.verdict, sa.null(), sa.null(), sa.null()),
+    ).subquery()
+    group = (rows.c.day, rows.c.branch, rows.c.context, rows.c.objective, rows.c.verdict)
+    hi = sa.func.coalesce(rows.c.hi, rows.c.lo)
+    return sa.select(
+        *group,
+        sa.func.count().label("runs"),
+        sa.func.count(rows.c.lo).label("timed"),
+        (sa.func.count(rows.c.lo) - sa.func.count(rows.c.hi)).label("endless"),
+        sa.cast(sa.func.coalesce(sa.func.sum(rows.c.lo), 0), sa.BigInteger).label("lo_sum"),
+        sa.cast(sa.func.coalesce(sa.func.sum(hi), 0), sa.BigInteger).label("hi_sum"),
+        sa.func.max(hi).label("slowest"),
+        sa.func.min(rows.c.limit).label("limit"),
+    ).group_by(*group)
 
 
 def _select_executables(invocation_ids: Sequence[str]) -> sa.Select[Any]:

@@ -195,7 +195,7 @@ def test_runs_without_evidence_are_compared_from_index() -> None:
         make_history(*SLOWER_RELEASE_RESULTS), {"before": "run:R1leader-killed1", "after": "run:R30leader-killed1"}
     )
     assert "slower by at least" in shown
-    assert shown.count("the evidence bundle of this run is not available") == 2
+    assert shown.count("The evidence of this run is not available") == 2
 
 
 def test_equal_releases_rarely_differ() -> None:

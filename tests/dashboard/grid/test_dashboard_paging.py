@@ -17,9 +17,8 @@ from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, DashboardSettings
 from meshkit_chaos.dashboard.gate.page import MAX_ITEMS
 from meshkit_chaos.dashboard.page_router import PAGES, Site
 from meshkit_chaos.dashboard.results_grid.page import render_all_grid_subpages
-from meshkit_chaos.dashboard.scenario.page import render_all_older_results_pages
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.pagination import find_page_span, find_page_starts, paginate_rows
+from meshkit_chaos.dashboard.shared.pagination import find_page_span, iter_page_starts, paginate_rows
 from meshkit_chaos.dashboard.static_export import export_site
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import OverviewReader, PastScenario
@@ -78,7 +77,7 @@ def test_paging_shows_each_invocation_once(instants: list[int], count: int) -> N
             break
         before = here.older
     assert shown == len(instants)
-    assert tuple(way) == find_page_starts(instants, count=count)
+    assert way == (list(iter_page_starts(instants, count=count, until=len(instants))) or [None])
 
 
 @given(st.lists(st.integers(1, 500), max_size=60), st.integers(1, 700))
@@ -122,7 +121,10 @@ def test_all_grid_pages_are_rendered_and_linked() -> None:
     """Each scenario appears once for each page of nightly runs, and no grid link is broken."""
     names = tuple(f"scenario-{number:03d}" for number in range(60))
     made = make_sources(make_nightly_history(40, names))
-    pages = {page_url_paths.GRID: Site(made).page(page_url_paths.GRID) or "", **dict(render_all_grid_subpages(made))}
+    pages = {
+        page_url_paths.GRID: Site(made).page(page_url_paths.GRID) or "",
+        **dict(render_all_grid_subpages(made, invocations=40)),
+    }
     assert len(pages) >= 4
     rows = [row for page in pages.values() for row in re.findall(r'<tr data-search="([\w-]+)', page)]
     assert sorted(rows) == sorted(2 * names)
@@ -220,7 +222,7 @@ def test_large_grid_lists_failures_first(large: CachedReader) -> None:
 
 
 def test_older_links_reach_every_result_of_a_scenario() -> None:
-    """The links from a scenario's page reach all its results, and the export renders the same pages."""
+    """The links from a scenario's page reach all its results."""
     made, count = make_sources(make_nightly_history(520)), 520
     path, seen, way = page_url_paths.scenario_page("leader-killed"), set(), []
     while True:
@@ -232,7 +234,6 @@ def test_older_links_reach_every_result_of_a_scenario() -> None:
             break
         path = urljoin(path, more)
     assert seen == {f"I{night:04d}" for night in range(count)}
-    assert [path for path, _ in render_all_older_results_pages(made, "leader-killed", page_size=SCENARIO_RESULTS)] == way[1:]
     assert len(way) == 4
 
 
@@ -242,10 +243,10 @@ def test_simultaneous_results_are_not_lost_between_pages() -> None:
     for number in range(450):
         one = make_result("pass", invocation=f"I{number:04d}", hours=2 + 24 * (number // 3))
         held.add(make_invocation([one]), [one])
-    pages = [Site(make_sources(held)).page(page_url_paths.scenario_page("leader-killed")) or ""]
-    pages += [
-        text for _, text in render_all_older_results_pages(make_sources(held), "leader-killed", page_size=SCENARIO_RESULTS)
-    ]
+    path = page_url_paths.scenario_page("leader-killed")
+    pages = [make_site(held).page(path) or ""]
+    while (more := find_link(pages[-1], "Older results")) is not None:
+        pages.append(make_site(held).page(path := urljoin(path, more)) or "")
     assert {name for page in pages for name in re.findall(r"invocation/(I\d+)\.html", page)} == {
         f"I{number:04d}" for number in range(450)
     }

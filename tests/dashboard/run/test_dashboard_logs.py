@@ -23,7 +23,7 @@ from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.run.log_volume_chart import MAX_LANES, Lane, draw_log_lanes
 from meshkit_chaos.dashboard.run.member_logs import _distance_to_fault
 from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download
-from meshkit_chaos.dashboard.static_export import collect_evidence_files, export_site
+from meshkit_chaos.dashboard.static_export import export_site
 from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.member_log_archives import read_logs, unpack_logs
@@ -61,6 +61,7 @@ def make_site(history: History, *, served: bool = False, files: bool = False) ->
             clock=ManualClock(wall_ns=NOW),
             evidence=lambda invocation: open_stored_results(history.database, history.store, invocation),
             logs=lambda invocation: read_logs(history.database, history.store, invocation),
+            download=partial(load_download, history.database, history.store),
         )
     )
 
@@ -187,16 +188,13 @@ def test_export_can_include_evidence(tmp_path: Path) -> None:
     with open_site_with_logs(tmp_path, {"a/a.log": make_log_line(1, "x")}) as (_, history):
         history.add(write_results_dir(make_variant(evidence_of(), 7), tmp_path / "newer"))
         newer, older = (one.invocation for one in history.invocations())
-        get = partial(load_download, history.database, history.store)
-        assert [path for path, _ in collect_evidence_files(DatabaseOverview(history.database), get, max_runs=1)] == [
-            f"evidence/{newer}.tar.gz"
-        ]
-        every = dict(collect_evidence_files(DatabaseOverview(history.database), get, max_runs=9))
+        made, silent = make_site(history, files=True), lambda count: None  # progress is ignored
+        assert [path for path, _ in made.downloads(made.select(1))] == [f"evidence/{newer}.tar.gz"]
+        every = dict(made.downloads(made.select()))
         assert sorted(every) == sorted(
             [f"evidence/{newer}.tar.gz", f"evidence/{older}.tar.gz", f"evidence/{older}/logs.tar.gz"]
         )
-        made, silent = make_site(history, files=True), lambda count: None  # progress is ignored
-        export_site(made, tmp_path / "site", progress=silent, extra_files=every.items())
+        export_site(made, tmp_path / "site", progress=silent)
         linked = {
             (page.parent / link).resolve().relative_to(tmp_path / "site").as_posix()
             for page in (tmp_path / "site/run").glob("*.html")

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.history.data_model import InvocationResults, PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.shared_labels_and_formats import ENVIRONMENT_STATES, SIMULATED_NOTE, URGENCY
 from meshkit_chaos.text_formatting import format_duration, format_measured_time
@@ -146,11 +146,11 @@ def _build_run_row(run: PastRun, *, page_path: str) -> RunRow:
         environment=run.environment,
         seed=run.seed,
         invalidated=run.invalidated,
-        objectives=tuple(_build_objective_row(one) for one in run.objectives),
+        objectives=tuple(build_objective_row(one) for one in run.objectives),
     )
 
 
-def _build_objective_row(objective: PastObjective) -> ObjectiveRow:
+def build_objective_row(objective: PastObjective) -> ObjectiveRow:
     """Build the dashboard row for one objective of a run, with its verdict, recovery time and limit."""
     took = ""
     if objective.lo is not None:
@@ -171,14 +171,13 @@ def render_invocation_page(sources: DataSources, page_path: str, name: str, para
     found = sources.reader.invocation(name)
     if found is None:
         return None
-    return render_loaded_invocation(sources, page_path, found)
-
-
-def render_loaded_invocation(sources: DataSources, page_path: str, results: InvocationResults) -> str:
-    """Render the page of an invocation as HTML, from results that are already loaded."""
-    view = build_invocation_page(*results, page_path=page_path)
-    grid_link = page_url_paths.relative(page_url_paths.GRID, page_path=page_path)
-    evidence_link = page_url_paths.evidence_url(results[0].invocation, page_path=page_path) if sources.settings.served else ""
+    view = build_invocation_page(*found, page_path=page_path)
     return sources.page(
-        "invocation.html.j2", page_path=page_path, title=view.sentence, invocation=view, evidence=evidence_link, grid=grid_link
+        "invocation.html.j2",
+        page_path=page_path,
+        title=view.sentence,
+        invocation=view,
+        has_evidence=sources.load_intact_file(page_url_paths.evidence_url(name, page_path="")) is not None,
+        evidence=page_url_paths.evidence_url(name, page_path=page_path) if sources.settings.served else "",
+        grid=page_url_paths.relative(page_url_paths.GRID, page_path=page_path),
     )

@@ -18,7 +18,7 @@ from meshkit_chaos.dashboard.results_grid.results_table import Grid, build_grid
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.dirty_environment_warnings import build_environment_warnings
 from meshkit_chaos.dashboard.shared.night_columns import collapse_gaps
-from meshkit_chaos.dashboard.shared.pagination import PageSpan, find_page_span, find_page_starts
+from meshkit_chaos.dashboard.shared.pagination import PageSpan, find_page_span, iter_page_starts
 from meshkit_chaos.trends.display_formats import format_day
 
 MAX_QUERY_LENGTH: Final = 200
@@ -58,9 +58,9 @@ def render_grid_subpage(sources: DataSources, page_path: str, name: str, paramet
     return None if parsed is None else _render_part(sources, page_path, *parsed, "")
 
 
-def render_all_grid_subpages(sources: DataSources) -> Iterator[tuple[str, str]]:
-    """Yield the path and HTML of every Grid page except the first."""
-    for before in find_page_starts(sources.reader.invocation_times(), count=GRID_COLUMNS):
+def render_all_grid_subpages(sources: DataSources, *, invocations: int) -> Iterator[tuple[str, str]]:
+    """Yield the path and HTML of the Grid pages that cover this many of the newest invocations, except the first page."""
+    for before in iter_page_starts(sources.reader.invocation_times(), count=GRID_COLUMNS, until=invocations):
         part = 1 if before is not None else 2
         while (text := _render_part(sources, path := page_url_paths.grid_page(before, part), before, part, "")) is not None:
             yield path, text

@@ -5,17 +5,18 @@ The timeline and the findings look the same as in the report. Readers can also t
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 
 from msgspec import Struct, structs
 
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.dashboard.data_sources import DataSources
+from meshkit_chaos.dashboard.invocation.page import ObjectiveRow, build_objective_row
 from meshkit_chaos.dashboard.run.member_logs import RunLogs, build_run_logs
 from meshkit_chaos.dashboard.run.stored_file_listing import EvidenceFile, list_evidence_files
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress
-from meshkit_chaos.history.data_model import InvocationResults, PastRun, PastScenario
+from meshkit_chaos.history.data_model import PastRun, PastScenario
 from meshkit_chaos.history.member_log_archives import LogArchive
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.report.html_view_models import RunView, build_run_views
@@ -44,7 +45,8 @@ class RunPage(Struct, frozen=True, kw_only=True):
     """The template values for the page of one run.
 
     ``view`` is None if the evidence is unavailable, and ``missing`` then gives the reason. ``no_logs`` is the reason if there
-    are no logs. ``kept`` lists the run's stored files, and ``timed`` its objectives with a measured time.
+    are no logs. ``kept`` lists the run's stored files, and ``timed`` its objectives with a measured time. ``objectives``
+    come from the index, and replace a missing ``view``.
     """
 
     run: str
@@ -58,6 +60,7 @@ class RunPage(Struct, frozen=True, kw_only=True):
     invalidated: str
     view: RunView | None
     missing: str
+    objectives: tuple[ObjectiveRow, ...]
     logs: RunLogs | None
     no_logs: str
     kept: tuple[EvidenceFile, ...]
@@ -94,7 +97,8 @@ def build_run_page(
         subject=tuple(sorted(result.subject.items())),
         invalidated=run.invalidated,
         view=_build_run_view(*found) if found is not None else None,
-        missing=missing or "the evidence bundle of this run is not available",
+        missing="The evidence of this run is not available" + (f": {missing}" if missing else "."),
+        objectives=tuple(map(build_objective_row, run.objectives)),
         logs=build_run_logs(found[1], logs, folder=found[2]) if found is not None and logs is not None else None,
         no_logs=no_logs or "No member logs are stored for this run.",
         kept=files,
@@ -156,19 +160,13 @@ def _format_seconds_range(lo: int, hi: int | None) -> str:
 
 def render_run_page(sources: DataSources, page_path: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page of the run with the id ``name`` as HTML, or return None if it does not exist."""
-    del parameters
+    del page_path, parameters
     invocation = sources.reader.invocation_of_run(name)
-    found = sources.reader.invocation(invocation) if invocation is not None else None
-    if found is None:
-        return None
-    result, run = next((one, run) for one in found[1] for run in one.runs if run.run == name)
-    with sources.opened(result.invocation) as (results, missing):
-        return render_loaded_run(
-            sources, page_path, (result, run), results, missing, sources.load_member_logs(result.invocation)
-        )
+    pages = dict(render_run_pages(sources, invocation, {name})) if invocation is not None else {}
+    return pages.get(page_url_paths.run_page(name))
 
 
-def render_loaded_run(
+def _render_loaded_run(
     sources: DataSources,
     page_path: str,
     entry: tuple[PastScenario, PastRun],
@@ -198,16 +196,17 @@ def render_loaded_run(
     )
 
 
-def render_all_run_pages(
-    sources: DataSources, invocation: InvocationResults, *, with_charts: bool
-) -> Iterator[tuple[str, str]]:
-    """Yield the path and HTML of the page of every run in an invocation, unpacking the evidence only once."""
-    with sources.opened(invocation[0].invocation, wanted=with_charts) as (results, missing):
-        member_logs = sources.load_member_logs(invocation[0].invocation) if results is not None else (None, "")
-        for result in invocation[1]:
-            for run in result.runs:
+def render_run_pages(sources: DataSources, invocation: str, runs: Container[str]) -> Iterator[tuple[str, str]]:
+    """Yield the path and HTML of the pages of these runs of an invocation, unpacking the evidence only once."""
+    found = sources.reader.invocation(invocation)
+    if found is None:
+        return
+    with sources.opened(invocation) as (results, missing):
+        member_logs = sources.load_member_logs(invocation) if results is not None else (None, "")
+        for result in found[1]:
+            for run in (run for run in result.runs if run.run in runs):
                 path = page_url_paths.run_page(run.run)
-                yield path, render_loaded_run(sources, path, (result, run), results, missing, member_logs)
+                yield path, _render_loaded_run(sources, path, (result, run), results, missing, member_logs)
 
 
 def render_live_page(sources: DataSources, page_path: str, runs: tuple[RunInProgress, ...]) -> str:

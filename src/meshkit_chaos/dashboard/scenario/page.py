@@ -6,17 +6,19 @@ page.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import RECENT_DELIVERIES, DataSources
-from meshkit_chaos.dashboard.scenario.view_model import ScenarioContext, build_scenario_page
+from meshkit_chaos.dashboard.scenario.view_model import ScenarioContext, ScenarioPage, build_scenario_page
+from meshkit_chaos.dashboard.scenario.whole_history import WholeHistory, build_whole_history
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.overview_table_cells import summarise_as_cell
 from meshkit_chaos.history.result_grouping_by_cluster import with_failing_cluster
+from meshkit_chaos.history.scenario_renames import current_ids, without_renames
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.trends.display_formats import format_minute, format_time_suffix, short_subject_name
 from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
@@ -36,14 +38,22 @@ def render_scenario_page(sources: DataSources, page_path: str, name: str, parame
     )
     older_href = link_to_older_results(results, page_size=SCENARIO_RESULTS, page_path=page_path)
     served = sources.settings.served
+    is_partial = bool(older_href) or any(section.note for section in view.drawings)
     values = {
         "scenario": view,
         "older": older_href,
+        "whole": _load_whole_history(sources, view) if is_partial else None,
         "room": SCENARIO_RESULTS,
         "served": served,
         "distrust": sources.log_warning(),
     }
     return sources.page("scenario.html.j2", page_path=page_path, title=view.title, **values)
+
+
+def _load_whole_history(sources: DataSources, view: ScenarioPage) -> WholeHistory | None:
+    """Chart all runs of a scenario on its page's branch, including those under its former ids."""
+    former = [old for old, now in current_ids(without_renames(sources.reader).known()).items() if now == view.scenario]
+    return build_whole_history(sources.daily_totals((view.scenario, *former), view.branch_label))
 
 
 def load_scenario_context(sources: DataSources) -> ScenarioContext:
@@ -96,30 +106,14 @@ def render_older_results_page(sources: DataSources, page_path: str, name: str, p
     """Render the page with this file name in the ``older`` directory, or return None if there is none."""
     del parameters
     parsed = page_url_paths.parse_older_results_name(name)
-    return None if parsed is None else _render_results_before(sources, page_path, *parsed)[0]
-
-
-def render_all_older_results_pages(sources: DataSources, scenario: str, *, page_size: int) -> Iterator[tuple[str, str]]:
-    """Yield the path and HTML of every page of a scenario's results beyond the newest ``page_size``."""
-    shown = sources.reader.results(ResultQuery(scenarios=(scenario,), newest=page_size, invalidated=True))
-    before = shown[-1].at + 1 if len(shown) == page_size else None
-    while before is not None:
-        path = page_url_paths.older_results_page(scenario, before)
-        text, before = _render_results_before(sources, path, scenario, before)
-        if text is not None:
-            yield path, text
-
-
-def _render_results_before(sources: DataSources, page_path: str, scenario: str, before: int) -> tuple[str | None, int | None]:
-    """Render the page of a scenario's results before a timestamp, and return it with the next page's timestamp.
-
-    Either value is None if that page does not exist.
-    """
+    if parsed is None:
+        return None
+    scenario, before = parsed
     found = sources.reader.results(
         ResultQuery(scenarios=(scenario,), before=before, newest=OLDER_PER_PAGE + 1, invalidated=True)
     )
     if not found:
-        return None, None
+        return None
     shown, following = _split_page(found)
     page = OlderResultsPage(
         scenario=scenario,
@@ -131,7 +125,7 @@ def _render_results_before(sources: DataSources, page_path: str, scenario: str, 
         else "",
     )
     title = f"{page.title}, older results"
-    return sources.page("older.html.j2", page_path=page_path, title=title, older=page), following
+    return sources.page("older.html.j2", page_path=page_path, title=title, older=page)
 
 
 def _split_page(results: Sequence[PastScenario]) -> tuple[Sequence[PastScenario], int | None]:

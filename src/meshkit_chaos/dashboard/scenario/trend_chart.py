@@ -25,6 +25,7 @@ _TOP, _BOTTOM = 46.0, 214.0
 _SYMBOL_SIZE: Final = 12.0
 _UNTIMED, _BESIDE, _DAYS = 218.0, 246.0, 272.0
 _SECOND: Final = 1e9
+_HALF_A_YEAR: Final = 183 * 86_400 * _SECOND
 _MIN_BAND_RUNS: Final = 5
 _MIN_LABEL_GAP: Final = 3.0  # percent of the width; closer event numbers are merged
 
@@ -32,7 +33,8 @@ _MIN_LABEL_GAP: Final = 3.0  # percent of the width; closer event numbers are me
 class TimedRun(Struct, frozen=True, kw_only=True):
     """The measured time of one objective in one run, as an interval in nanoseconds.
 
-    ``lo`` is None if no time was measured, and ``hi`` is None if there is no upper bound.
+    ``lo`` is None if no time was measured, and ``hi`` is None if there is no upper bound. A bar that stands for several runs
+    has a ``summary``, which replaces its description.
     """
 
     run: str
@@ -45,6 +47,7 @@ class TimedRun(Struct, frozen=True, kw_only=True):
     build: str = ""
     release: str = ""
     counts: bool = True
+    summary: str = ""
 
     @property
     def words(self) -> str:
@@ -52,7 +55,7 @@ class TimedRun(Struct, frozen=True, kw_only=True):
         took = "no time was measured" if self.lo is None else format_measured_time(self.lo, self.hi)
         aside = "" if self.counts else ", marked invalid"
         of = f" ({self.build})" if self.build else ""
-        return f"{format_day(self.at)}{of}: {took}, {self.verdict}{aside}"
+        return self.summary or f"{format_day(self.at)}{of}: {took}, {self.verdict}{aside}"
 
 
 class EventMark(Struct, frozen=True, kw_only=True):
@@ -117,18 +120,24 @@ def find_typical_range(times: Sequence[TimedRun], *, changed_runs: Sequence[str]
 
 
 def draw_trend_chart(
-    times: Sequence[TimedRun], *, label: str, changes: Sequence[tuple[str, str]] = (), events: Sequence[EventMark] = ()
+    times: Sequence[TimedRun],
+    *,
+    label: str,
+    changes: Sequence[tuple[str, str]] = (),
+    events: Sequence[EventMark] = (),
+    unit: str = "run",
 ) -> Markup:
     """Draw an objective's times across runs as an SVG chart.
 
     ``label`` is the name of the objective. ``changes`` holds the first run after each change, with a label for the change.
+    ``unit`` is what one bar stands for.
     """
     axis = _build_axis(times)
     width = 100 / max(len(times), 1)
-    typical = find_typical_range(times, changed_runs=[run for run, _ in changes])
+    typical = find_typical_range(times, changed_runs=[run for run, _ in changes]) if unit == "run" else None
     return svg_elements.element(
         "svg",
-        *_draw_grid_lines(axis),
+        *_draw_grid_lines(axis, "s"),
         *([] if typical is None else [_draw_typical_band(typical, axis)]),
         *_draw_releases(times, width),
         *_draw_limits(times, axis, width),
@@ -139,7 +148,35 @@ def draw_trend_chart(
         width="100%",
         height=HEIGHT,
         role="group",  # not "img", because it contains links
-        aria_label=_describe_chart(times, label, changes),
+        aria_label=_describe_chart(times, label, changes, unit),
+        class_="plot",
+    )
+
+
+def draw_failure_chart(periods: Sequence[tuple[TimedRun, float]]) -> Markup:
+    """Draw the share of failed runs in each period as an SVG chart, oldest first."""
+    highest = 100 * max(share for _, share in periods)
+    axis = ValueAxis(low=0.0, high=min(100.0, 1.1 * highest) or 100.0, top=_TOP, bottom=_BOTTOM)
+    width = 100 / len(periods)
+    bars = []
+    for index, (period, share) in enumerate(periods):
+        parts = [svg_elements.rect(index * width, width, y=_TOP, height=_BOTTOM - _TOP + 18, class_="reach")]
+        x, half, height = (index + 0.5) * width, min(width * 0.36, 0.8), max(_BOTTOM - axis.at(100 * share), 4)
+        parts.append(
+            svg_elements.rect(x - half, 2 * half, y=_BOTTOM - height, height=height, class_=f"mark {period.verdict} block")
+        )
+        if period.verdict != "pass":
+            parts.append(_draw_verdict_symbol(period.verdict, x=x, y=_UNTIMED))
+        bars.append(svg_elements.group(svg_elements.element("title", period.words), *parts))
+    return svg_elements.element(
+        "svg",
+        *_draw_grid_lines(axis, "%"),
+        *bars,
+        *_draw_date_labels([period for period, _ in periods], width),
+        width="100%",
+        height=HEIGHT,
+        role="group",
+        aria_label=_describe_chart([period for period, _ in periods], "failure rate", (), "period"),
         class_="plot",
     )
 
@@ -150,15 +187,17 @@ def _build_axis(times: Sequence[TimedRun]) -> ValueAxis:
     return ValueAxis(low=0.0, high=fit_value_axis((0.0, *tops), top=_TOP, bottom=_BOTTOM).high, top=_TOP, bottom=_BOTTOM)
 
 
-def _draw_grid_lines(axis: ValueAxis) -> list[Markup]:
-    """Draw the horizontal grid lines of the chart with their labels in seconds."""
+def _draw_grid_lines(axis: ValueAxis, unit: str) -> list[Markup]:
+    """Draw the horizontal grid lines of the chart with their labels."""
     step = nice_step(axis.high, max_parts=4)
     return [
         part
         for value in nice_ticks(0, axis.high, max_parts=4)
         for part in (
             svg_elements.horizontal_line(0, 100, y=axis.at(value), class_="grid"),
-            svg_elements.text(f"{tick_label(value, step)} s", x=0, y=axis.at(value) + 4, dx=-6, anchor="end", class_="tick"),
+            svg_elements.text(
+                f"{tick_label(value, step)} {unit}", x=0, y=axis.at(value) + 4, dx=-6, anchor="end", class_="tick"
+            ),
         )
     ]
 
@@ -283,9 +322,10 @@ def _draw_date_labels(times: Sequence[TimedRun], width: float) -> list[Markup]:
     if not times:
         return []
     step = max(1, len(times) // 6)
+    with_year = times[-1].at - times[0].at > _HALF_A_YEAR
     return [
         svg_elements.text(
-            format_day(one.at)[5:],
+            format_day(one.at)[0 if with_year else 5 :],
             x=(index + 0.5) * width,
             y=_DAYS,
             anchor="middle",
@@ -301,7 +341,7 @@ def _truncate_name(name: str) -> str:
     return name if len(name) <= 16 else name[:15] + "…"
 
 
-def _describe_chart(times: Sequence[TimedRun], label: str, changes: Sequence[tuple[str, str]]) -> str:
+def _describe_chart(times: Sequence[TimedRun], label: str, changes: Sequence[tuple[str, str]], unit: str) -> str:
     """Return the chart's text alternative: the range of runs, the changes and the newest time."""
     if not times:
         return f"{label}: no time was measured"
@@ -310,6 +350,6 @@ def _describe_chart(times: Sequence[TimedRun], label: str, changes: Sequence[tup
     when = {one.run: format_day(one.at) for one in times}
     changed = "".join(f"; changed on {when[run]}: {description}" for run, description in changes if run in when)
     return (
-        f"{label}: {len(times)} runs from {format_day(times[0].at)} to {format_day(newest.at)}{changed}; the newest, "
+        f"{label}: {len(times)} {unit}s from {format_day(times[0].at)} to {format_day(newest.at)}{changed}; the newest, "
         f"{newest.words}{limit_note}"
     )

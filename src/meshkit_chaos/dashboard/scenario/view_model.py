@@ -139,6 +139,7 @@ class ScenarioPage(Struct, frozen=True, kw_only=True):
 
     ``branch`` is the branch of the statistics and charts, and is empty if there is only one. ``others`` lists other branches,
     failing ones first. ``folded`` holds the remaining, collapsed branches, and ``fold`` is their summary line.
+    ``branch_label`` is the name of that first branch as the history has it.
     """
 
     scenario: str
@@ -154,6 +155,7 @@ class ScenarioPage(Struct, frozen=True, kw_only=True):
     simulated: bool
     aside: str
     branch: str
+    branch_label: str
     newest_branch: str
     others: tuple[BranchSummary, ...]
     folded: tuple[BranchSummary, ...]
@@ -211,6 +213,7 @@ def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, cont
         simulated=(deciding or newest).simulated,
         aside=_describe_uncounted(newest, deciding, context),
         branch=branch,
+        branch_label=main,
         newest_branch=format_branch_name((deciding or newest).subject) if rest else "",
         others=others[:MAX_BRANCHES_SHOWN],
         folded=others[MAX_BRANCHES_SHOWN:],

@@ -97,7 +97,6 @@ def build_server_parts(
     from meshkit_chaos.dashboard.server.app import LOOPBACK_HOSTS, ServerComponents  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.server.json_api_endpoints import Api  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import preload_msgspec_types  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download  # noqa: PLC0415  # start-up time
     from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # start-up time
 
     preload_msgspec_types()
@@ -108,7 +107,7 @@ def build_server_parts(
         feeds=feeds,
         api=Api(data.reader, feeds, data.evidence),
         traffic=data.gate.traffic,
-        download=lambda path: load_download(history.database, history.store, path),
+        download=data.download,
         watch=(lambda: RunWatcher(runs, SystemClock())) if runs is not None else None,
         hosts=LOOPBACK_HOSTS | {_format_host(host), *names},
     )

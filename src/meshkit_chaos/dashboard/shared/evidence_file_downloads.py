@@ -15,7 +15,7 @@ from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.evidence_archives import is_ulid, unpack_bundle
 from meshkit_chaos.history.evidence_file_classification import digest
-from meshkit_chaos.history.file_store import FileStore
+from meshkit_chaos.history.file_store import FileStore, try_read
 from meshkit_chaos.history.index_locks_and_writes import bundle_of
 from meshkit_chaos.history.index_reader import IndexReader
 from meshkit_chaos.history.member_log_archives import fetch_log_archive, unpack_logs
@@ -35,7 +35,7 @@ class Download(Struct, frozen=True, kw_only=True):
 def load_download(database: Database, store: FileStore, path: str) -> Download | None:
     """Load the file at ``INVOCATION.tar.gz``, ``INVOCATION/logs.tar.gz`` or ``INVOCATION/DOCUMENT``.
 
-    Return None if there is no such file. Raises HistoryProblem if the file was altered.
+    Return None if there is no such file, or the store does not have it. Raises HistoryProblem if the file was altered.
     """
     invocation, slash, document = path.partition("/")
     if not slash:
@@ -51,9 +51,8 @@ def _load_bundle(database: Database, store: FileStore, invocation: str) -> Downl
     """Load an invocation's evidence archive for download and verify its digest, or return None if it has none."""
     with database.reading() as connection:
         name = bundle_of(connection, invocation)
-    if name is None:
+    if name is None or not isinstance(data := try_read(store, name)[1], bytes):
         return None
-    data = store.read(name)
     unpack_bundle(name, data)  # raises if the content does not match the digest
     return Download(name=invocation + BUNDLE_SUFFIX, data=data)
 
@@ -73,7 +72,9 @@ def _load_document(database: Database, store: FileStore, invocation: str, docume
     if row is None:
         return None
     expected = str(row["digest"])
-    data = store.read(f"sha256/{expected[:2]}/{expected[2:]}")
+    _, data = try_read(store, f"sha256/{expected[:2]}/{expected[2:]}")
+    if not isinstance(data, bytes):
+        return None
     if digest(data) != expected:
         hint = "restore the file from a backup, or import the results again"
         raise HistoryProblem(f"the file {document} of {invocation} was altered", hint=hint)

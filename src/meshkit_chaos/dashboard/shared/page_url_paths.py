@@ -27,6 +27,7 @@ BINARIES: Final = "binaries.html"
 SEARCH: Final = "search.html"
 LIVE: Final = "live.html"
 LIVE_STREAM: Final = "live/stream"
+EVIDENCE_FOLDER: Final = "evidence/"
 NAVIGATION: Final = (
     (READINESS, "Readiness"),
     (GRID, "Grid"),
@@ -115,7 +116,7 @@ def what_if_url(run_name: str, *, page_path: str) -> str:
 def evidence_url(invocation_name: str, *, page_path: str) -> str:
     """Return the relative download URL of an invocation's evidence archive. Empty if its id would need quoting."""
     url_safe = invocation_name.isascii() and invocation_name.isalnum()
-    return "../" * page_path.count("/") + f"evidence/{invocation_name}.tar.gz" if url_safe else ""
+    return "../" * page_path.count("/") + f"{EVIDENCE_FOLDER}{invocation_name}.tar.gz" if url_safe else ""
 
 
 def logs_url(invocation_name: str, *, page_path: str) -> str:

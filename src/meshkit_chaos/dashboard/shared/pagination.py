@@ -41,7 +41,7 @@ def find_page_span(timestamps: Sequence[int], before: int | None, *, count: int)
     """
     start = 0 if before is None else bisect_left(timestamps, -before + 1, key=lambda at: -at)
     end = _find_page_end(timestamps, start, count)
-    newer_starts = tuple(_iter_page_starts(timestamps, count=count, until=start))
+    newer_starts = tuple(iter_page_starts(timestamps, count=count, until=start))
     return PageSpan(
         size=end - start,
         older=timestamps[end - 1] if end < len(timestamps) else None,
@@ -50,15 +50,10 @@ def find_page_span(timestamps: Sequence[int], before: int | None, *, count: int)
     )
 
 
-def find_page_starts(timestamps: Sequence[int], *, count: int) -> tuple[int | None, ...]:
-    """Return the ``before`` timestamp of each page of invocations, from the newest page (None) to the oldest."""
-    return tuple(_iter_page_starts(timestamps, count=count, until=len(timestamps))) or (None,)
-
-
-def _iter_page_starts(timestamps: Sequence[int], *, count: int, until: int) -> Iterator[int | None]:
+def iter_page_starts(timestamps: Sequence[int], *, count: int, until: int) -> Iterator[int | None]:
     """Yield the ``before`` timestamp of each page that starts before the index ``until``. The first is None."""
     start = 0
-    while start < until:
+    while start < min(until, len(timestamps)):
         yield timestamps[start - 1] if start else None
         start = _find_page_end(timestamps, start, count)
 

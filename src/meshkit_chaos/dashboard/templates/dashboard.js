@@ -27,7 +27,7 @@ for (const input of document.querySelectorAll("[data-filter]")) {
     if (count) count.textContent = shown === rows.length ? `${shown} ${noun}` : `${shown} of ${rows.length} ${noun}`;
   };
   const inSight = () => rows.filter((row) => !row.hidden && row.getClientRects().length);
-  const first = () => inSight()[0]?.querySelector("a");
+  const first = () => inSight()[0]?.querySelector("a[href]");
   input.form.addEventListener("submit", (event) => {
     if (input.form.hasAttribute("action")) return; // a server answers
     event.preventDefault();
@@ -35,16 +35,17 @@ for (const input of document.querySelectorAll("[data-filter]")) {
   });
   // Arrows go from the field through what is shown, and back.
   const step = (event, from, by) => {
-    const links = inSight().map((row) => row.querySelector("a")).filter(Boolean);
-    const next = from + by < 0 ? input : links[from + by];
+    const links = inSight().map((row) => row.querySelector("a[href]")).filter(Boolean);
+    const to = links.indexOf(from) + by;
+    const next = to < 0 ? input : links[to];
     if (next) { event.preventDefault(); next.focus(); }
   };
-  input.addEventListener("keydown", (event) => { if (event.key === "ArrowDown") step(event, -1, 1); });
+  input.addEventListener("keydown", (event) => { if (event.key === "ArrowDown") step(event, null, 1); });
   table.addEventListener("keydown", (event) => {
     const by = { ArrowDown: 1, ArrowUp: -1 }[event.key];
     const row = event.target.closest("[data-search]");
-    if (!by || !row || event.target !== row.querySelector("a")) return;
-    step(event, inSight().indexOf(row), by);
+    if (!by || !row || event.target !== row.querySelector("a[href]")) return;
+    step(event, event.target, by);
   });
   input.addEventListener("input", apply);
   const given = new URLSearchParams(location.hash.slice(1)).get("filter") || (groups.length && new URLSearchParams(location.search).get("q"));

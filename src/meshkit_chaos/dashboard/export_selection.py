@@ -1,0 +1,57 @@
+"""Selects the invocations and runs that get their own pages in a static export, which bounds the export's size."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from itertools import islice
+from typing import Final, TypeVar
+
+from msgspec import Struct
+
+from meshkit_chaos.history.data_model import OverviewReader, PastInvocation
+
+DEFAULT_PAGES: Final = 200
+"""The number of invocations, and the number of runs, that get their own page by default."""
+_PASS_AGEING: Final = 10
+"""How many times faster a pass ages than any other verdict."""
+
+_Key = TypeVar("_Key")
+
+
+class ExportSelection(Struct, frozen=True, kw_only=True):
+    """The ids of the invocations that get a page, and of the runs that get a page, by invocation."""
+
+    invocations: tuple[str, ...]
+    runs: dict[str, set[str]]
+
+
+def select_detailed(invocations: Sequence[PastInvocation], count: int = DEFAULT_PAGES) -> tuple[str, ...]:
+    """Return the ids of the invocations that get a page, most important first. The input may be in any order.
+
+    Run pages and downloads come only from these invocations. They include every one of the newest ``count`` that did not pass.
+    """
+    newest_first = sorted(invocations, key=lambda past: (past.at, past.invocation), reverse=True)
+    return _prioritize(((past.invocation, past.verdict) for past in newest_first), count)
+
+
+def select_pages(reader: OverviewReader, max_runs: int = DEFAULT_PAGES) -> ExportSelection:
+    """Select the invocations and runs of an export. More runs than the default also raise the number of invocations."""
+    count = max(max_runs, DEFAULT_PAGES)
+    invocations = select_detailed(reader.newest(count * _PASS_AGEING), count)
+    candidates = (
+        ((result.invocation, run.run), run.verdict)
+        for _, results in filter(None, map(reader.invocation, invocations))
+        for result in results
+        for run in result.runs
+    )
+    runs: dict[str, set[str]] = {}
+    for invocation, run in _prioritize(candidates, max_runs):
+        runs.setdefault(invocation, set()).add(run)
+    return ExportSelection(invocations=invocations, runs=runs)
+
+
+def _prioritize(verdicts: Iterable[tuple[_Key, str]], count: int) -> tuple[_Key, ...]:
+    """Return the ``count`` keys with the lowest age. The age is the position, multiplied for a pass."""
+    candidates = islice(verdicts, count * _PASS_AGEING)  # any later key is older than each of the first ``count``
+    ages = {key: age * (_PASS_AGEING if verdict == "pass" else 1) for age, (key, verdict) in enumerate(candidates)}
+    return tuple(sorted(ages, key=ages.__getitem__)[:count])
