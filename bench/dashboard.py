@@ -1,6 +1,6 @@
-"""The dashboard over a large history: what each kind of page costs the server, how large it is, and a static export.
+"""The dashboard over a large history: what each kind of page costs the server, how large it is.
 
-``python bench/dashboard.py [--runs 20000] [--scenarios 250] [--postgres] [--folder DIR] [--export 10000]``. A history of so
+``python bench/dashboard.py [--runs 20000] [--scenarios 250] [--postgres] [--folder DIR]``. A history of so
 many runs is made straight in the tables (``many_nights.py``), in SQLite or in a real PostgreSQL (apt package postgresql); with
 ``--folder`` it is kept and found again. Then many different pages of each kind are made as the server makes them, inside this
 process. ``anew``: with nothing remembered, as just after a start. ``ingest``: before each page, one more invocation of all
@@ -43,7 +43,6 @@ from meshkit_chaos.dashboard.server.json_api_endpoints import ENDPOINTS, Api, ca
 from meshkit_chaos.dashboard.server.startup import GC_THRESHOLDS  # noqa: E402  # the tests' folders come first
 from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import preload_msgspec_types  # noqa: E402  # as above
 from meshkit_chaos.dashboard.shared import page_url_paths  # noqa: E402  # as above
-from meshkit_chaos.dashboard.static_export import export_site  # noqa: E402  # as above
 from meshkit_chaos.gate.policy_loader import load_policy  # noqa: E402  # as above
 from meshkit_chaos.history.changed_invocation_tracking import changed_since  # noqa: E402  # as above
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite  # noqa: E402  # as above
@@ -66,7 +65,6 @@ def main() -> None:
     parser.add_argument("--postgres", action="store_true")
     parser.add_argument("--folder", type=Path, help="keep the history here, or take the one that is there (SQLite only)")
     parser.add_argument("--pages", type=int, default=40, help="so many different pages of each kind")
-    parser.add_argument("--export", type=int, default=0, metavar="RUNS", help="also export so many runs as files")
     options = parser.parse_args()
     preload_msgspec_types()
     gc.set_threshold(*GC_THRESHOLDS)  # as the server does
@@ -75,8 +73,6 @@ def main() -> None:
         folder = options.folder or Path(scratch)
         with filled(many, folder, postgres=options.postgres) as database:
             tell_pages(database, many, count=options.pages)
-        if options.export:
-            tell_export(ManyNights(options.export, scenarios=25), Path(scratch))
 
 
 @contextlib.contextmanager
@@ -152,7 +148,8 @@ def made_of(database: Database, many: ManyNights, *, remember: bool = True) -> D
     settings = DashboardSettings(project="mesh", policy=policy, compare="https://forge.example/c/{last}...{first}", served=True)
     plain = DatabaseOverview(database)
     reader = CachedReader(plain, database.state, partial(changed_since, database)) if remember else plain
-    return DataSources(reader=reader, settings=settings, clock=clock, gate=BackgroundGate(database.state, SystemClock()))
+    gate = BackgroundGate(database.state, SystemClock())
+    return DataSources(reader=reader, settings=settings, clock=clock, gate=gate, daily_totals=plain.daily_totals)
 
 
 Made = Callable[[], bytes | None]
@@ -274,20 +271,6 @@ def tell_anew(sources: DataSources, many: ManyNights) -> dict[str, float]:
     while not sources.decision_snapshot().current:  # else it would go on deciding beside what is measured next
         pass
     return first
-
-
-def tell_export(many: ManyNights, scratch: Path) -> None:
-    with filled(many, scratch / "small", postgres=False) as database:
-        began, began_cpu = time.perf_counter(), time.process_time()
-        pages = export_site(Site(made_of(database, many)), scratch / "site", progress=lambda _: None)
-        took, used = time.perf_counter() - began, time.process_time() - began_cpu
-    files = [file.stat().st_size for file in (scratch / "site").rglob("*.html")]
-    first = (scratch / "site" / page_url_paths.READINESS).stat().st_size
-    print(
-        f"export of {many.nights * 3 * len(many.names)} runs: {took:.1f} s, {used:.1f} s of a processor, "
-        f"{pages} pages, {sum(files) / 1e6:.0f} MB; "
-        f"the first page {first / 1000:.0f} kB, the largest {max(files) / 1000:.0f} kB"
-    )
 
 
 if __name__ == "__main__":
