@@ -11,10 +11,15 @@ from meshkit_chaos.ci.job_page import show_storage_failure
 from meshkit_chaos.ci.results_directory import find_results
 from meshkit_chaos.ci.steps import options
 from meshkit_chaos.ci.trusted_job import TrustedJob
+from meshkit_chaos.dashboard.export_selection import select_detailed
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.gate.tested_digests import TESTED
 from meshkit_chaos.history.current_project import detect_project
+from meshkit_chaos.history.partial_pull import PartialPull
+from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.remote_project_area import open_project_area
+from meshkit_chaos.history.remote_pull import pull
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.settings import PROJECT_FILE
 
@@ -71,11 +76,15 @@ def watch_schedule(job: TrustedJob) -> None:
 
 
 def export_dashboard(job: TrustedJob) -> None:
-    """Export the dashboard into ``chaos-dashboard``. It needs all results, because its rates count passes too."""
-    if not job.remote or job.steps.run("history", "pull", job.remote) == 0:
-        gate = options(policy=job.project.policy_file, policy_ref=job.ref, overrides_ref=job.ref)
-        shown = options(project=detect_project().name or job.context.repository_name, compare_url=job.context.compare_url)
-        job.steps.run("dashboard", "export", job.workspace / "chaos-dashboard", *gate, *shown)
+    """Export the dashboard into ``chaos-dashboard``. It needs every record, but only the bundles that get pages."""
+    if job.remote:
+        job.steps.run("history", "pull", job.remote, *options(commit=job.context.commit))
+        with open_history(job.history) as history, open_project_area(job.remote, history, register=False) as area:
+            shown = PartialPull(commits=(job.context.commit,), invocations=select_detailed(history.invocations()))
+            pull(history, area, partial=shown)
+    gate = options(policy=job.project.policy_file, policy_ref=job.ref, overrides_ref=job.ref)
+    names = options(project=detect_project().name or job.context.repository_name, compare_url=job.context.compare_url)
+    job.steps.run("dashboard", "export", job.workspace / "chaos-dashboard", *gate, *names)
 
 
 def _decide_for_tested_build(job: TrustedJob) -> bool:
