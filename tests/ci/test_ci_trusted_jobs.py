@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -226,6 +227,37 @@ def test_azures_token_goes_only_to_its_organisation(team, monkeypatch):
     monkeypatch.setenv("SYSTEM_COLLECTIONURI", "https://azure.example/acme/")
     query, variables = ["git", "config", "--get-urlmatch", "http.extraheader"], os.environ | git_variables()
     assert [subprocess.run([*query, url], env=variables, check=False).returncode for url in urls] == [0, 1, 1]
+
+
+def test_the_next_job_removes_the_checkout_of_a_killed_job(team):
+    """SIGKILL arrives while the job pulls the history. A job that is only stopped keeps its checkout, and finishes."""
+    (scratch := team.folder / "scratch").mkdir()
+    team.git("worktree", "add", "--quiet", "--detach", str(team.folder / "unmounted"))
+    shutil.rmtree(team.folder / "unmounted")
+    command, variables = (
+        [sys.executable, "-m", "meshkit_chaos", "ci", "start", "--trusted-branch=main"],
+        {"TMPDIR": str(scratch)},
+    )
+
+    def start_and_signal(number):
+        job = subprocess.Popen(command, env=os.environ | variables, stderr=subprocess.PIPE, text=True)
+        next(line for line in job.stderr if "history pull" in line)
+        job.send_signal(number)
+        return job
+
+    def count_leftovers():
+        return len(list(scratch.glob("*-trusted-*"))), len(team.git("worktree", "list").splitlines()) - 2
+
+    with start_and_signal(signal.SIGSTOP) as live:
+        try:
+            with start_and_signal(signal.SIGKILL):
+                assert count_leftovers() == (2, 2)
+            subprocess.run(command, env=os.environ | variables, check=True)
+            assert count_leftovers() == (1, 1)
+        finally:
+            live.send_signal(signal.SIGCONT)
+            live.communicate()
+    assert (live.returncode, count_leftovers()) == (0, (0, 0))
 
 
 def test_a_cancelled_job_removes_its_temporary_checkout(team):

@@ -6,7 +6,6 @@ Bisecting runs build commands, so that job gets recent results as an artifact in
 from __future__ import annotations
 
 import os
-import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -23,6 +22,7 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE, open_history
 from meshkit_chaos.logs import logger
+from meshkit_chaos.scratch import scratch_directory
 from meshkit_chaos.slo import Duration
 
 _RECENT: Final = Duration.parse("14d")
@@ -52,7 +52,7 @@ def bisect_new_failures(
         logger.info("there is nothing to bisect: `ci report --for-bisect` exported no results")
         return
     deadline = SystemClock().monotonic_ns() + budget.ns
-    with tempfile.TemporaryDirectory(prefix="meshkit-chaos-history-") as local, changed_variables({HISTORY_VARIABLE: local}):
+    with scratch_directory("history") as local, changed_variables({HISTORY_VARIABLE: str(local)}):
         steps.run("history", "import", *results)
         for number, (target, file) in enumerate(searches, 1):
             left = (deadline - SystemClock().monotonic_ns()) // 10**9

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import tempfile
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -12,6 +11,8 @@ from typing import Final
 
 from meshkit_chaos.ci.job_context import JobContext
 from meshkit_chaos.ci.job_variables import GIT_TOKEN, git_variables, job_token
+from meshkit_chaos.commit_builds.git_repository import SourceRepository
+from meshkit_chaos.commit_builds.worktrees import scratch_worktree
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.git import GitUnavailable, call_git, git_output, safe_directory_hint
 from meshkit_chaos.history.git_branch_store import DEFAULT_BRANCH
@@ -108,13 +109,11 @@ def deepen_checkout(history: str) -> None:
 def inside_checkout(ref: str, folder: Path) -> Iterator[None]:
     """Make the project's ``folder`` in a temporary checkout of ``ref`` the working directory."""
     prefix = git_output(folder, "rev-parse", "--show-prefix")
-    with tempfile.TemporaryDirectory(prefix="meshkit-chaos-trusted-") as scratch:
-        run_git_step("worktree", "add", "--quiet", "--detach", scratch, ref)
-        try:
-            with contextlib.chdir(Path(scratch, prefix)):
-                yield
-        finally:
-            git_output(Path(), "worktree", "remove", "--force", scratch)
+    # Only a registered worktree gets the credentials that git's configuration includes with `includeIf.gitdir`.
+    with scratch_worktree(SourceRepository.discover(Path.cwd()), "trusted") as root:
+        run_git_step("worktree", "add", "--quiet", "--detach", str(root), ref)
+        with contextlib.chdir(root / prefix):
+            yield
 
 
 def _is_shallow() -> bool:

@@ -5,12 +5,12 @@ It waits for the end of its standard input, which also arrives after the parent 
 
 from __future__ import annotations
 
-import contextlib
 import shutil
 import sys
 from pathlib import Path
 
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
+from meshkit_chaos.scratch import remove_tree
 
 
 def remove_worktree(worktree: Path, metadata_dir: Path) -> None:
@@ -19,13 +19,7 @@ def remove_worktree(worktree: Path, metadata_dir: Path) -> None:
     ``git worktree remove`` is not used because it rejects a partly created worktree, and ``git worktree prune`` would also
     affect the user's worktrees.
     """
-    shutil.rmtree(worktree, ignore_errors=True)
-    if worktree.exists():  # some compilers leave read-only directories
-        for folder in worktree.rglob("*"):
-            if folder.is_dir() and not folder.is_symlink():
-                with contextlib.suppress(OSError):
-                    folder.chmod(0o700)
-        shutil.rmtree(worktree, ignore_errors=True)
+    remove_tree(worktree)
     for metadata in metadata_dir.glob(f"{worktree.name}*"):
         shutil.rmtree(metadata, ignore_errors=True)
 

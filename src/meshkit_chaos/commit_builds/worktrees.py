@@ -12,8 +12,8 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -26,6 +26,7 @@ from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.errors import EnvironmentBusy
+from meshkit_chaos.scratch import SCRATCH_PREFIX, remove_tree, scratch_directory
 
 _LOCK_ATTEMPTS: Final = 100
 _LOCK_RETRY_S: Final = 0.05
@@ -79,6 +80,29 @@ def open_worktrees(out: Path, repository: SourceRepository) -> Iterator[Worktree
             start_new_session=True,
         ):
             yield Worktrees(repository, scratch)
+
+
+@contextmanager
+def scratch_worktree(
+    repository: SourceRepository, purpose: str, *, is_needed: Callable[[Path], bool] = lambda _: False
+) -> Iterator[Path]:
+    """Yield the path for a worktree in a ``scratch_directory``, and unregister each such worktree whose directory is gone."""
+    metadata_dir = repository.worktree_metadata_dir().absolute()
+    try:
+        with scratch_directory(purpose, is_needed=is_needed) as scratch:
+            _forget_removed_worktrees(metadata_dir)
+            yield scratch / scratch.name  # git names the metadata after the worktree
+    finally:
+        _forget_removed_worktrees(metadata_dir)
+
+
+def _forget_removed_worktrees(metadata_dir: Path) -> None:
+    """``git worktree prune`` would also affect the user's worktrees, and skip one whose creation was interrupted."""
+    for metadata in metadata_dir.glob(f"{SCRATCH_PREFIX}*"):
+        with suppress(OSError):
+            worktree = (metadata / os.fsdecode((metadata / "gitdir").read_bytes()).strip()).parent
+            if not worktree.parent.exists():
+                remove_tree(metadata)
 
 
 @contextmanager

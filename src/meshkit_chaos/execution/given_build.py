@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import shutil
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
@@ -21,7 +20,7 @@ from msgspec import structs
 
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
-from meshkit_chaos.commit_builds.worktree_cleanup_main import remove_worktree
+from meshkit_chaos.commit_builds.worktrees import scratch_worktree
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.execution.crashed_run_cleanup import needs_recovery
 from meshkit_chaos.execution.native_builds import build_binaries
@@ -62,14 +61,13 @@ class Retest:
 
 @dataclass
 class _SharedCheckout:
-    """The worktree and the binaries that the runs of one build share, and the directories with their ``results``."""
+    """The worktree and the binaries that the runs of one build share."""
 
     cleanup: contextlib.ExitStack
     build: Callable[[str], Path | None] | None
     worktree: Path | None = None
     supplied: tuple[str, ...] = ()
     built: dict[Path, Path | None] = field(default_factory=dict)
-    results: list[Path] = field(default_factory=list)
 
 
 _shared: ContextVar[_SharedCheckout | None] = ContextVar("shared_checkout", default=None)
@@ -235,13 +233,13 @@ def checked_out(git: GitScenarios, retest: Retest, *, results: Path) -> Iterator
     """Change into the same directory of a checkout that has the build and the retest's files, and yield its root."""
     here = git.checkout
     with sharing_checkout() as shared:
-        shared.results.append(results)
         # Kept binaries must be those of all runs, so no later run may need the worktree.
         is_own_test = not shared.build or all(one.commit == git.build for one in git.required.defined)
         if is_own_test and not retest.files and here.resolve("HEAD") == git.build and not here.list_edits(git.build):
             yield here.root  # it also has the files that git ignores
             return
-        root = shared.worktree = shared.worktree or shared.cleanup.enter_context(_add_worktree(git, shared.results))
+        root = shared.worktree = shared.worktree or shared.cleanup.enter_context(_add_worktree(git))
+        (root.parent / f"results-{len(list(root.parent.iterdir()))}").symlink_to(results.absolute())
         for name in shared.supplied:
             (root / name).unlink(missing_ok=True)
             git_output(root, "checkout-index", "--", name)
@@ -254,16 +252,16 @@ def checked_out(git: GitScenarios, retest: Retest, *, results: Path) -> Iterator
 
 
 @contextlib.contextmanager
-def _add_worktree(git: GitScenarios, results: Sequence[Path]) -> Iterator[Path]:
-    repository, scratch = SourceRepository.discover(git.checkout.root), Path(tempfile.mkdtemp(prefix="meshkit-chaos-build-"))
-    root = scratch.resolve() / scratch.name
-    try:
+def _add_worktree(git: GitScenarios) -> Iterator[Path]:
+    repository = SourceRepository.discover(git.checkout.root)
+    with scratch_worktree(repository, "build", is_needed=_has_run_to_recover) as root:
         repository.check_out(repository.commit(git.build), root, variables={})
         yield root
-    finally:
-        if not any(one.is_dir() and needs_recovery(one) for one in results):  # `recover` may need its scripts
-            remove_worktree(root, repository.worktree_metadata_dir())
-            shutil.rmtree(scratch, ignore_errors=True)
+
+
+def _has_run_to_recover(scratch: Path) -> bool:
+    """Return whether ``recover`` may need the scripts of the worktree in this directory, which links to its runs' results."""
+    return any(link.is_dir() and needs_recovery(link.resolve()) for link in scratch.glob("results-*"))
 
 
 def _supply_files(git: GitScenarios, retest: Retest, root: Path) -> None:
