@@ -83,6 +83,19 @@ def test_options_that_contradict_matrix_are_rejected(option: str, tmp_path: Path
     assert init_with_matrix(tmp_path, "github", option) == 4
 
 
+@pytest.mark.parametrize(
+    ("count", "words", "is_advised"),
+    [(20, (), False), (21, (), True), (21, ("--history=postgresql://db.example/chaos", "--artifacts=s3://chaos/runs"), False)],
+)
+def test_init_advises_against_a_git_history_for_a_large_matrix(
+    count: int, words: tuple[str, ...], is_advised: bool, own_state: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The note appears only for more than 20 clusters with a history in git."""
+    clusters = "".join(f"  - {{id: c{number}, environment: c{number}.yaml}}\n" for number in range(count))
+    assert init_with_matrix(own_state, "github", *words, matrix=f"version: 1\nclusters:\n{clusters}") == 0
+    assert ("keep_bundles" in capsys.readouterr().err) == is_advised
+
+
 def test_only_cluster_jobs_reference_cluster_secrets() -> None:
     """Only jobs in a cluster's GitHub environment use its secrets, and never by a computed name, which would expose all
     secrets.

@@ -6,6 +6,7 @@ Missing or invalid YAML files are only mentioned, because `lint` reports the det
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from msgspec import structs
 
@@ -19,6 +20,9 @@ from meshkit_chaos.pipelines.setup.repository_settings import nightly_environmen
 from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets
 from meshkit_chaos.pipelines.setup.unmet_environment_requirements import describe_unmet_needs
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
+
+_MAX_CLUSTERS_IN_GIT: Final = 20
+"""The size up to which docs/operating.md recommends a history in git."""
 
 
 def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]:
@@ -47,6 +51,11 @@ def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]
                 f"{name} has errors, so no nightly run can use it; fix them (`meshkit-chaos lint {name}`), and generate the "
                 "pipelines again"
             )
+    if settings.history_in_git and len(project.clusters) > _MAX_CLUSTERS_IN_GIT:
+        yield (
+            f"a history in git grows quickly with more than {_MAX_CLUSTERS_IN_GIT} clusters; use PostgreSQL and S3 (`history` "
+            "and `artifacts` in the project file), or at least set `keep_bundles` there"
+        )
     yield from _secret_notes(platform, settings)
     yield from PLATFORMS[platform].setup_notes(settings)
     yield from _policy_notes(platform, settings)
