@@ -76,3 +76,8 @@ def ulid(clock: Clock) -> str:
     """Make a ULID: 48 bits of wall milliseconds and 80 random bits, 26 characters of Crockford base 32."""
     value = (clock.wall_ns() // 1_000_000) << 80 | int.from_bytes(os.urandom(10), "big")
     return "".join(_CROCKFORD[(value >> shift) & 31] for shift in range(125, -1, -5))
+
+
+def ulid_time(text: str) -> int:
+    """Return the wall time in ns of the ULID with which a text begins. Letters that a ULID cannot have count as zero."""
+    return sum(max(_CROCKFORD.find(letter), 0) << 5 * place for place, letter in enumerate(reversed(text[:10]))) * 1_000_000

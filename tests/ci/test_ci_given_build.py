@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -109,9 +112,31 @@ def test_a_running_system_needs_the_input_deployed(team, monkeypatch, value, ran
     assert any("--deployed" in step["command"] for step in team.result["steps"]) is ran
 
 
+@pytest.mark.slow
+def test_the_next_job_removes_the_worktree_of_a_killed_job(team):
+    """SIGKILL arrives between two scenario files, when no run needs a rollback."""
+    Path("more.yaml").write_text(Path("chaos-scenarios.yaml").read_text().replace("leader-killed", "other"))
+    team.edit("chaos-gate.yaml", "requirements:\n", "requirements:\n  - {id: more, scenarios: [other]}\n")
+    commit = team.push()
+    team.push()
+    team.start_job()
+    (scratch := team.folder / "scratch").mkdir()
+    command = [sys.executable, "-m", "meshkit_chaos", "ci", "run", "--trusted-branch=main", f"--build={commit}"]
+    variables = os.environ | {"TMPDIR": str(scratch)}
+    with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, text=True) as job:
+        next(line for line in job.stderr if "--file=more.yaml" in line)
+        job.kill()
+    assert (len(list(scratch.glob("*-build-*"))), len(git(Path(), "worktree", "list").splitlines())) == (1, 2)
+    subprocess.run(command, env=variables, check=False)
+    assert (len(list(scratch.glob("*-build-*"))), len(git(Path(), "worktree", "list").splitlines())) == (0, 1)
+
+
 @pytest.mark.lab
 def test_the_release_finds_the_binaries_of_a_given_build(team, monkeypatch):
-    """Each build gives other bytes, so both scenario files must test the same one."""
+    """Each build gives other bytes, so both scenario files must test the same one.
+
+    An announced run of the commit closes the gate for those bytes, until a rebuild has passed.
+    """
     shutil.copytree(ROOT / "tests/bisect/tiny_mesh", ".", dirs_exist_ok=True)
     defines = "#define SILENCE_MS 300\n#define RETRY_PERCENT 0\n#define RETRY_MS 0\n#define VERSION 0\n"
     for header in ("election.h", "retries.h", "version.h"):
@@ -130,6 +155,10 @@ def test_the_release_finds_the_binaries_of_a_given_build(team, monkeypatch):
     assert team.ci("gate", f"--subject=commit={commit}", "--digest=tested") == 0, team.log
     digest = Path("chaos-binaries/mesh/SHA256SUMS").read_text().split()[0]
     assert (team.result["outputs"]["digest"], team.result["outputs"]["run"], len(job_results())) == (digest, "77", 2)
+    monkeypatch.setenv("GITHUB_RUN_ID", "78")
+    check = ["gate", "check", "--policy-ref=origin/main", f"--digest={digest}"]
+    assert (run(check), team.ci("start", f"--build={commit}"), run(check)) == (0, 0, 2), team.log
+    assert team.ci("run", f"--build={commit}", "--native") == team.ci("report", "--no-gate") == run(check) == 0, team.log
 
 
 @pytest.mark.parametrize("platform", ["github", "azure"])

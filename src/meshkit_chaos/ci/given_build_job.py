@@ -17,6 +17,7 @@ from meshkit_chaos.ci.tested_binaries import BINARIES, build_and_keep
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.execution.given_build import choose_scenarios, open_required_tests, sharing_checkout
 from meshkit_chaos.gate.git_scenario_loader import GitScenarios
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.git import git_output
 from meshkit_chaos.logs import logger
@@ -44,9 +45,7 @@ def run_given_build(
         _require_review(git)
     job = structs.replace(job, commit="", tag="", branch=git.source.branch or _find_branch(git.build))
     request = replace(request, trigger="on-demand")
-    chosen = choose_scenarios(git, policy, git.required.defined, patterns=request.scenarios)
-    targets = select_targets(project, environment, cluster)
-    runs = [one for one in _assign(git, chosen, targets, is_named=bool(environment)) if _can_test(git, *one, request)]
+    runs = plan_given_build(git, policy, request, select_targets(project, environment, cluster), is_named=bool(environment))
     if not runs:
         hint = "for a running system, deploy that commit, and set the input `deployed` (--deployed)"
         raise CannotRun(f"nothing was run: this job has no required scenario of commit {git.build[:12]} to run", hint=hint)
@@ -64,6 +63,14 @@ def run_given_build(
                 return
             words = (*common, *label_options(job, target, request), *(one.scenario.id for one in scenarios))
             run_file(steps, job, target, file, words, allow_commands=request.allow_commands)
+
+
+def plan_given_build(
+    git: GitScenarios, policy: Policy, request: RunRequest, targets: list[Target], *, is_named: bool
+) -> list[tuple[Target, list[DefinedScenario]]]:
+    """Return the target and the scenarios of each ``run`` command. ``is_named``: the user chose the environment."""
+    chosen = choose_scenarios(git, policy, git.required.defined, patterns=request.scenarios)
+    return [one for one in _assign(git, chosen, targets, is_named=is_named) if _can_test(git, *one, request)]
 
 
 def _require_review(git: GitScenarios) -> None:

@@ -63,6 +63,14 @@ class RunRequest:
 
 
 def select_targets(project: ProjectSettings, environment: str | None, cluster: str | None) -> list[Target]:
+    """Return the targets of one job. Raises UsageError."""
+    targets = list_targets(project, environment, cluster)
+    if len(targets) > 1 and any(one.secrets or one.secret_files for one in project.clusters):
+        raise UsageError("each cluster has its own secrets, so it needs its own job", hint="add --cluster ID")
+    return targets
+
+
+def list_targets(project: ProjectSettings, environment: str | None, cluster: str | None) -> list[Target]:
     """Return the named environment or cluster, or else all of the project's. Raises UsageError."""
     if environment and not cluster:
         return [Target(environment=environment)]
@@ -75,9 +83,17 @@ def select_targets(project: ProjectSettings, environment: str | None, cluster: s
             f"the project has no cluster {cluster!r}",
             hint=f"available: {known}; a release branch needs a copy of a newer cluster's entry and environment file",
         )
-    if len(clusters) > 1 and any(one.secrets or one.secret_files for one in project.clusters):
-        raise UsageError("each cluster has its own secrets, so it needs its own job", hint="add --cluster ID")
     return clusters or [Target(environment=one) for one in project.environments] or [Target()]
+
+
+def with_trigger(request: RunRequest, job: JobContext) -> RunRequest:
+    """Return the request with the detected trigger, unless it names one."""
+    return replace(request, trigger=request.trigger or ("on-demand" if request.scenarios else job.trigger))
+
+
+def select_tags(project: ProjectSettings, request: RunRequest) -> tuple[str, ...]:
+    """Return the tags that limit a job's scenarios."""
+    return () if request.trigger == "on-demand" else project.tags
 
 
 @contextlib.contextmanager
@@ -96,8 +112,7 @@ def run_scenario_files(
     A signal or a failed rollback ends the job.
     """
     job, deadline = with_tested_commit(job), SystemClock().monotonic_ns() + request.time_limit.ns
-    trigger = request.trigger or ("on-demand" if request.scenarios else job.trigger)
-    request = replace(request, trigger=trigger, deployed=request.deployed or project.deployed)
+    request = replace(with_trigger(request, job), deployed=request.deployed or project.deployed)
     selections = select_by_file(project, request)
     built: dict[str, Path | None] = {}
     finished: list[tuple[Target, str, list[str], Path]] = []
@@ -203,7 +218,7 @@ def _timing_options(job: JobContext, project: ProjectSettings, request: RunReque
 
 def select_by_file(project: ProjectSettings, request: RunRequest) -> dict[str, list[str]]:
     """Return the arguments of ``run`` that select this job's scenarios, for each file that has some."""
-    tags = () if request.trigger == "on-demand" else project.tags
+    tags = select_tags(project, request)
     files = {name: load_scenarios_alone(Path(name)).scenarios for name in project.scenarios}
     everything = [scenario for scenarios in files.values() for scenario in scenarios]
     if not select_scenarios(everything, patterns=request.scenarios, tags=tags, from_all_files=True):

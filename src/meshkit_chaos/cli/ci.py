@@ -27,17 +27,24 @@ from meshkit_chaos.ci.run_job import (
 )
 from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.trusted_checkout import deepen_checkout, fetch_branches, read_job_project
-from meshkit_chaos.cli.ci_options import FOLDERS, TRUSTED_BRANCH, job_command, job_input
+from meshkit_chaos.cli.ci_options import (
+    BUILD,
+    CLUSTER,
+    DEPLOYED,
+    ENVIRONMENT,
+    FOLDERS,
+    SCENARIOS,
+    TRIGGER,
+    TRUSTED_BRANCH,
+    job_command,
+    job_input,
+)
 from meshkit_chaos.cli.ci_trusted import TRUSTED_COMMANDS
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.options import ALLOW, CONTEXT, parse_duration_option
 from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, MAX_SEED
 from meshkit_chaos.project.lookup import project_or_defaults
 
-_ENVIRONMENT = job_input(
-    "--env", "environment", metavar="FILE|ID", help="Use only this environment.  [default: all of the project's]"
-)
-_CLUSTER = job_input("--cluster", metavar="ID", help="Use only this cluster of the project.")
 _HOLDS_SECRETS = click.option(
     "--holds-secrets",
     is_flag=True,
@@ -66,24 +73,16 @@ def ci_command(context: click.Context) -> None:
 @ci_command.command("run", epilog="Example: meshkit-chaos ci run --trusted-branch main --native")
 @TRUSTED_BRANCH
 @_HOLDS_SECRETS
-@_ENVIRONMENT
-@_CLUSTER
-@job_input(
-    "--build",
-    metavar="COMMIT",
-    help="Test this commit instead of the checkout, with the scenarios and in the environments that the gate requires of it.",
-)
+@ENVIRONMENT
+@CLUSTER
+@BUILD
 @job_input("--shard", metavar="I/N", help="Run only part I of N of the scenarios.")
-@job_input("--scenarios", metavar="IDS", default="", help="Run only these scenarios: ids or globs, separated by spaces.")
+@SCENARIOS
 @job_input("--repeat", type=click.IntRange(1, MAX_REPEAT), help="Run each scenario up to this many times.")
 @job_input("--retries", type=click.IntRange(0, MAX_REPEAT), help="Retry up to this many undecided runs, as `run` does.")
 @job_input("--seed", type=click.IntRange(0, MAX_SEED), help="The seed for all random choices.")
 @job_input("--night", type=click.IntRange(0, 10**12), help="The sequence number of the nightly run.  [default: detected]")
-@job_input(
-    "--trigger",
-    type=click.Choice(["nightly", "manual", "on-demand", "push", "pull-request"]),
-    help="What started the job. Only `nightly` counts as the scheduled run.  [default: detected]",
-)
+@TRIGGER
 @_NATIVE
 @job_input(
     "--time-limit",
@@ -92,12 +91,7 @@ def ci_command(context: click.Context) -> None:
     show_default=True,
     help="Shorten or skip the series from `ci start`, so that the command ends within this time. Other runs are not limited.",
 )
-@job_input(
-    "--deployed",
-    is_flag=True,
-    help="State that an earlier step deployed the commit to the running system, or built its binaries. The gate does not "
-    "count such a pass otherwise.",
-)
+@DEPLOYED
 @CONTEXT
 @ALLOW
 @job_command
@@ -152,8 +146,8 @@ def run_command(
 )
 @TRUSTED_BRANCH
 @_HOLDS_SECRETS
-@_ENVIRONMENT
-@_CLUSTER
+@ENVIRONMENT
+@CLUSTER
 @CONTEXT
 @ALLOW
 @job_command

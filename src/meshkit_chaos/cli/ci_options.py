@@ -34,6 +34,32 @@ def job_input(*names: str, **settings: Any) -> Callable[[Callable[..., Any]], Ca
     return click.option(*names, envvar=variable, show_envvar=True, **settings)
 
 
+# `ci start` shares the options that choose what `ci run` runs.
+ENVIRONMENT = job_input(
+    "--env", "environment", metavar="FILE|ID", help="Use only this environment.  [default: all of the project's]"
+)
+CLUSTER = job_input("--cluster", metavar="ID", help="Use only this cluster of the project.")
+BUILD = job_input(
+    "--build",
+    metavar="COMMIT",
+    help="Test this commit instead of the checkout, with the scenarios and in the environments that the gate requires of it.",
+)
+SCENARIOS = job_input(
+    "--scenarios", metavar="IDS", default="", help="Run only these scenarios: ids or globs, separated by spaces."
+)
+TRIGGER = job_input(
+    "--trigger",
+    type=click.Choice(["nightly", "manual", "on-demand", "push", "pull-request"]),
+    help="What started the job. Only `nightly` counts as the scheduled run.  [default: detected]",
+)
+DEPLOYED = job_input(
+    "--deployed",
+    is_flag=True,
+    help="State that an earlier step deployed the commit to the running system, or built its binaries. The gate does not "
+    "count such a pass otherwise.",
+)
+
+
 def _interrupt(number: signal.Signals) -> None:
     """Treat every stop signal like Ctrl-C, so that a cancelled job removes its temporary checkout and secret files."""
     raise KeyboardInterrupt(number.name)

@@ -10,6 +10,7 @@ from typing import Final
 import click
 from click.core import ParameterSource
 
+from meshkit_chaos.ci.announcement import announce_run
 from meshkit_chaos.ci.bisect_jobs import comment_on_tickets
 from meshkit_chaos.ci.gate_job import GATE, GateRequest, OverrideRequest, gate_release, remove_earlier_decision
 from meshkit_chaos.ci.job_context import detect_job
@@ -21,10 +22,22 @@ from meshkit_chaos.ci.reporting_jobs import (
     watch_schedule,
 )
 from meshkit_chaos.ci.results_directory import RESULTS
+from meshkit_chaos.ci.run_job import RunRequest
 from meshkit_chaos.ci.series import SERIES, write_series
 from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.trusted_job import TrustedJob, open_trusted_job
-from meshkit_chaos.cli.ci_options import FOLDERS, TRUSTED_BRANCH, job_command, job_input
+from meshkit_chaos.cli.ci_options import (
+    BUILD,
+    CLUSTER,
+    DEPLOYED,
+    ENVIRONMENT,
+    FOLDERS,
+    SCENARIOS,
+    TRIGGER,
+    TRUSTED_BRANCH,
+    job_command,
+    job_input,
+)
 from meshkit_chaos.cli.options import parse_key_values
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.tested_digests import TESTED
@@ -48,15 +61,35 @@ def _open(steps: Steps, trusted_branch: str, history: str | None) -> AbstractCon
 @click.command("start", epilog="Example: meshkit-chaos ci start --trusted-branch main")
 @TRUSTED_BRANCH
 @_HISTORY
+@ENVIRONMENT
+@CLUSTER
+@BUILD
+@SCENARIOS
+@TRIGGER
+@DEPLOYED
 @job_command
-def start_command(steps: Steps, trusted_branch: str, history: str | None) -> None:
-    """Look up the series of passes that the gate requires of this commit after a recent failure, and write them to chaos-start.
+def start_command(
+    steps: Steps,
+    trusted_branch: str,
+    history: str | None,
+    environment: str | None,
+    cluster: str | None,
+    build: str | None,
+    scenarios: str,
+    trigger: str | None,
+    deployed: bool,
+) -> None:
+    """Announce a run in the history, and write the series of passes that the gate requires after a failure to chaos-start.
 
-    Pass that directory to `ci run`, which then runs the series. Run the scenarios even if this command fails.
+    Give this command the options that choose what `ci run` runs. The gate stays closed for the commit until those results are
+    stored. Pass chaos-start to `ci run`, which then runs the series. Run the scenarios even if this command fails.
     """
     SERIES.unlink(missing_ok=True)
+    request = RunRequest(scenarios=tuple(scenarios.split()), trigger=trigger, deployed=deployed)
     with _open(steps, trusted_branch, history) as job:
-        write_series(job)
+        announce_run(job, request, build=(build or "").strip(), environment=environment, cluster=cluster)
+        if not build and trigger != "on-demand":
+            write_series(job)
 
 
 @click.command("report", epilog="Example: meshkit-chaos ci report --trusted-branch main")

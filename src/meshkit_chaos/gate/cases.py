@@ -7,7 +7,9 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
+from meshkit_chaos.gate.announcements import Announcement
 from meshkit_chaos.gate.classification import Classified, Classifier
+from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.policy_data_model import Requirement
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, Place
 from meshkit_chaos.gate.scenario_selection import explicit_scenarios, select_scenarios
@@ -70,6 +72,30 @@ class Case:
     def within(self, slot: Slot) -> list[Classified]:
         """Return the results that can open the gate in one slot."""
         return [one for one in self.own if slot.contains(one)]
+
+    def find_unanswered(self, slot: Slot) -> Announcement | None:
+        """Return the newest announced run of a slot that has no result (rule 4)."""
+        results = [found for found in self.results if slot.contains(found)]
+        commit = [found for found in results if self.sources.subject.is_commit(found.result.subject.get("commit", ""))]
+        # Another run must show as much as the announced one would have, although it may have built other binaries.
+        replacing = (*self.within(slot), *(found for found in commit if found.standing == "other-build"))
+        for announcement in self.sources.announcements.since(max((found.result.at for found in replacing), default=0)):
+            own = (found.result.at for found in commit if found.result.context.ci_run == announcement.ci_run)
+            skew = CLOCK_TOLERANCE.ns if announcement.ci_run else 0
+            if not any(at > announcement.at - skew for at in own) and self._is_announced(slot, announcement):
+                return announcement
+        return None
+
+    def _is_announced(self, slot: Slot, announcement: Announcement) -> bool:
+        """Return whether an announcement covers a slot, under the scenario's required labels or those with which it ran."""
+        variants = [slot.defined] if slot.is_own_file and slot.defined else self.classifier.variants
+        labels = {(defined.file, defined.scenario.id, defined.scenario.tags) for defined in variants}
+        labels |= {(found.result.context.file, found.result.scenario, found.result.tags) for found in self.within(slot)}
+        named = slot.defined.environment if slot.defined else ""
+        places = (place for runs in announcement.runs if any(runs.selects(*label) for label in labels) for place in runs.places)
+        return bool(announcement.problem) or any(
+            slot.place.contains(place if place.path else Place(cluster=place.cluster, path=named)) for place in places
+        )
 
     def load_trail(self, place: Place, *, before: int | None = None, of_all: bool = False) -> list[PastScenario]:
         """Load the newest results of any build in a place: this scenario's, or the last one of every scenario."""

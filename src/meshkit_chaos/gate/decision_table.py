@@ -92,7 +92,8 @@ def _check_slot(case: Case, slot: Slot, waivers: Waivers, *, may_be_stale: bool)
     if not own:
         found: Outcome | None = _explain_missing(case, slot)
     else:
-        found = _check_clock(case, own[0]) or _check_misses(case, slot, waivers) or _check_newest(own[0], waivers)
+        found = _check_clock(case, own[0]) or _check_misses(case, slot, waivers) or _check_announced(case, slot)
+        found = found or _check_newest(own[0], waivers)
         found = found or _check_age_and_count(case, slot, waivers, needed, may_be_stale=may_be_stale)
     if found is None:
         return None
@@ -154,6 +155,19 @@ def _check_misses(case: Case, slot: Slot, waivers: Waivers) -> Outcome | None:
             acceptable=acceptable,
         )
     return None
+
+
+def _check_announced(case: Case, slot: Slot) -> Outcome | None:
+    """A result that never reached the history may have been a failure."""
+    if (announcement := case.find_unanswered(slot)) is None:
+        return None
+    run = f"the run that was announced at {format_utc_minute(announcement.at)}"
+    if announcement.problem:
+        sentence = f"a result may be missing, because an announcement cannot be read: {announcement.problem}"
+    else:
+        sentence = f"{run}{f' ({announcement.ci_run})' * bool(announcement.ci_run)} has not stored its result"
+    notes = ("if an announced run is still in progress, wait for it; if its report job failed, run that job again",)
+    return Outcome(code="missing", rule=4, sentence=sentence, notes=notes)
 
 
 def _check_newest(newest: Classified, waivers: Waivers) -> Outcome | None:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from msgspec import structs
 
+from meshkit_chaos.gate.announcements import Announcements
 from meshkit_chaos.gate.build_branch import Branches, LimitSource
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check, commit_date, full_hash, with_git_details
@@ -19,6 +20,7 @@ from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, Obstac
 from meshkit_chaos.gate.stored_records import RecordedBranch, Records, open_records
 from meshkit_chaos.git import directory_in_repository
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
+from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.history.scenario_renames import related_ids
 from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
@@ -45,7 +47,7 @@ class Sources:
     """The history and the repository, as seen for one build. Paths in its results start at the repository's root.
 
     With ``policy_ref``, that ref is trusted. Without it, the build's own commit and the protected branch's newest runs stand
-    in. Without a ``checkout``, only the history is read.
+    in. Without a ``checkout``, only the history is read. Without the history's ``store``, no run is announced.
     """
 
     def __init__(
@@ -58,6 +60,7 @@ class Sources:
         records: Records = Records(),  # noqa: B008  # the value is frozen
         checkout: Checkout | None = None,
         policy_ref: str | None = None,
+        store: Store | None = None,
     ) -> None:
         self.reader, self.policy, self.now, self.records = reader, policy, now, records
         self.checkout, self.policy_ref = checkout, policy_ref
@@ -75,6 +78,7 @@ class Sources:
         self.limits = self._find_limit_source(subject, labels)
         self.git = GitScenarios(checkout, policy, self.limits, subject.full_hash) if checkout and self.limits.commit else None
         self.subject = structs.replace(subject, branches=tuple(dict.fromkeys(filter(None, (self.limits.branch, *labels)))))
+        self.announcements = Announcements(store, self.subject, now=now)
         self.candidates = self._of_project(named)
         """The results that have the build's commit label or some of its digests, newest first."""
 
@@ -252,7 +256,7 @@ def open_sources(
             "name each required scenario in the policy"
         )
     records = open_records(history, history.store)
-    return Sources(reader, policy, subject, now=now, records=records, checkout=checkout, policy_ref=ref)
+    return Sources(reader, policy, subject, now=now, records=records, checkout=checkout, policy_ref=ref, store=history.store)
 
 
 def build_retirement_check(
