@@ -6,14 +6,13 @@ schedules: [{cron: "17 2 * * *", branches: {include: [main]}, always: "true"}]
 variables:
   chaosNight: $[counter('nights', 1)] # Gives each nightly run different injection offsets.
 jobs:
-  - job: start # Looks up the series of passes that the gate requires after a recent failure.
-    continueOnError: "true"
+  - job: start # Announces the run, and looks up the series of passes that the gate requires after a recent failure.
     pool: {vmImage: ubuntu-24.04}
     timeoutInMinutes: "30"
     steps:
       - template: chaos-setup.yml
       - bash: exec meshkit-chaos ci start --trusted-branch main
-        displayName: Look up the open series
+        displayName: Announce the run
         env:
           CHAOS_HISTORY: $(chaosHistory)
           SYSTEM_ACCESSTOKEN: $(System.AccessToken)

@@ -9,7 +9,29 @@ parameters: # Azure requires a value for each parameter, so a single space stand
   - {name: seed, type: string, default: " ", displayName: "The seed (default: random)"}
   - {name: keep, type: string, default: "no", values: ["no", "yes"], displayName: "Count the results for the release gate, pass or fail"}
 jobs:
+  - ${{ if or(eq(parameters.keep, 'yes'), ne(trim(parameters.build), '')) }}:
+      - job: start # Announces the run, so that the gate notices if its results are lost.
+        pool: {vmImage: ubuntu-24.04}
+        timeoutInMinutes: "30"
+        steps:
+          - template: chaos-setup.yml
+          - bash: exec meshkit-chaos ci start --trusted-branch main --trigger on-demand
+            displayName: Announce the run
+            env:
+              CHAOS_HISTORY: $(chaosHistory)
+              SYSTEM_ACCESSTOKEN: $(System.AccessToken)
+              CHAOS_GIT_TOKEN: $(CHAOS_GIT_TOKEN)
+              CHAOS_BUILD: ${{ parameters.build }}
+              CHAOS_SCENARIOS: ${{ parameters.scenarios }}
+              ${{ if ne(parameters.environment, '(default)') }}:
+                CHAOS_ENVIRONMENT: ${{ parameters.environment }}
+              ${{ if and(eq(parameters.environment, '(default)'), eq(trim(parameters.build), '')) }}:
+                CHAOS_ENVIRONMENT: "src/meshkit_chaos/demo/etcd-lab.yaml"
+
   - job: chaos
+    ${{ if or(eq(parameters.keep, 'yes'), ne(trim(parameters.build), '')) }}:
+      dependsOn: start
+      condition: not(canceled())
     pool: {vmImage: ubuntu-24.04}
     timeoutInMinutes: "120"
     steps:

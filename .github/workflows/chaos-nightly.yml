@@ -6,11 +6,10 @@ on:
   workflow_dispatch: {}
 permissions: {}
 jobs:
-  start: # Looks up the series of passes that the gate requires after a recent failure.
-    continue-on-error: true
+  start: # Announces the run, and looks up the series of passes that the gate requires after a recent failure.
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    permissions: {contents: read}
+    permissions: {contents: write}
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: {ref: main, persist-credentials: false}

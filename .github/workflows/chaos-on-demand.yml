@@ -11,7 +11,26 @@ on:
       keep: {type: boolean, description: "Count the results for the release gate, pass or fail", default: false}
 permissions: {}
 jobs:
+  start: # Announces the run, so that the gate notices if its results are lost.
+    if: inputs.keep || inputs.build != ''
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions: {contents: write}
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: {ref: main, persist-credentials: false}
+      - uses: ./.github/actions/chaos-setup
+      - run: meshkit-chaos ci start --trusted-branch main --trigger on-demand
+        env:
+          CHAOS_BUILD: ${{ inputs.build }}
+          CHAOS_SCENARIOS: ${{ inputs.scenarios }}
+          CHAOS_ENVIRONMENT: ${{ inputs.environment != '(default)' && inputs.environment || inputs.build == '' && 'src/meshkit_chaos/demo/etcd-lab.yaml' || '' }}
+          GITHUB_TOKEN: ${{ github.token }}
+          CHAOS_HISTORY: ${{ vars.CHAOS_HISTORY }}
+
   chaos:
+    needs: start
+    if: ${{ !cancelled() }}
     timeout-minutes: 120
     runs-on: ubuntu-24.04
     concurrency: {group: chaos-run, queue: max}

@@ -169,7 +169,9 @@ def test_the_build_variable_alone_opens_the_gate(repository) -> None:
     """An older commit runs on every cluster, and its results are stored."""
     commit = repository.push_older_build("gitlab")
     retest = run_pipeline(repository, CHAOS_PIPELINE="on-demand", CHAOS_BUILD=commit[:12])
-    assert retest.jobs == dict.fromkeys(("chaos-on-demand-eu", "chaos-on-demand-us", "chaos-keep"), "PASS"), retest.log
+    assert retest.jobs == dict.fromkeys(("chaos-announce", "chaos-on-demand-eu", "chaos-on-demand-us", "chaos-keep"), "PASS"), (
+        retest.log
+    )
     repository.tool("ci", "gate", "--trusted-branch=main", f"--subject=commit={commit}")
 
 
@@ -178,7 +180,7 @@ def test_the_scenarios_run_after_the_first_job_has_failed(repository) -> None:
     repository.tool("pipelines", "init", "gitlab", f"--install={INSTALL}")
     repository.push("Add chaos tests")
     night = run_pipeline(repository, "--needs", "chaos-run", scopes={}, **NIGHT)
-    assert night.jobs == {"chaos-start": "WARN", "chaos-run": "PASS"}, night.log
+    assert night.jobs == {"chaos-start": "FAIL", "chaos-run": "PASS"}, night.log
 
 
 def test_each_shard_is_stored_by_its_own_job(repository) -> None:

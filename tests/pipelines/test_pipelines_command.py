@@ -342,6 +342,7 @@ def test_init_deploys_to_pages_only_on_request(own_state: Path, capsys: pytest.C
     jobs = parse_pipeline_yaml(nightly.read_text())["jobs"]
     writing = {name: [right for right, may in job["permissions"].items() if may == "write"] for name, job in jobs.items()}
     assert {name: rights for name, rights in writing.items() if rights} == {
+        "start": ["contents"],
         "report": ["contents"],
         "pages": ["pages", "id-token"],
     }
