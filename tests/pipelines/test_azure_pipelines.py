@@ -177,7 +177,7 @@ def test_the_build_parameter_alone_opens_the_gate(agent: Agent, repository: Star
     agent.variables["Build.SourceVersion"] = git(repository.work, "rev-parse", "HEAD").strip()
     assert list(agent.run("chaos-on-demand.yml")) == ["chaos_1"]
     jobs = agent.run("chaos-on-demand.yml", {"build": commit[:12]})
-    assert (list(jobs), failed_jobs(jobs)) == (["chaos_1", "chaos_2", "report"], {})
+    assert (list(jobs), failed_jobs(jobs)) == (["start", "chaos_1", "chaos_2", "report"], {})
     repository.tool("ci", "gate", "--trusted-branch=main", f"--subject=commit={commit}")
 
 

@@ -134,7 +134,7 @@ def test_the_build_input_alone_opens_the_gate(forge, places):
     Path("README.md").write_text("Changed")
     forge.commit("Change something")
     retest = forge.act("workflow_dispatch", "chaos-on-demand", inputs={"build": commit[:12]})
-    assert retest.jobs == {"chaos": "success", "report": "success"}, retest.said
+    assert retest.jobs == dict.fromkeys(("start", "chaos", "report"), "success"), retest.said
     released = release(forge, inputs={"subject": f"commit={commit}"})
     assert f"released {commit}" in released, released
 

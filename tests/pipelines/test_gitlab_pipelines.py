@@ -161,7 +161,7 @@ def test_a_retry_runs_nothing_and_missing_results_fail_the_report(repository) ->
     repository.tool("pipelines", "init", "gitlab", f"--install={INSTALL}")
     repository.push("Add chaos tests")
     retried = run_pipeline(repository, CHAOS_PIPELINE="on-demand", CHAOS_KEEP="true", CI_JOB_RETRY_COUNT="1")
-    assert retried.jobs == {"chaos-on-demand": "FAIL", "chaos-keep": "FAIL"}, retried.log
+    assert retried.jobs == {"chaos-announce": "PASS", "chaos-on-demand": "FAIL", "chaos-keep": "FAIL"}, retried.log
     assert "there are no results" in retried.log
 
 

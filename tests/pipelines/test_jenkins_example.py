@@ -46,6 +46,7 @@ def test_the_jenkinsfile_releases_only_a_commit_that_passed(tmp_path) -> None:
         (repository.work / name).write_text(text)
     for code in (0, 1):
         commit = repository.push_failure() if code else repository.push("Add chaos tests")
+        assert run_stage(repository, "Start", commit, BRANCH_NAME="main", BUILD_NUMBER=str(code + 1)).returncode == 0
         for stage in ("Run", "Report"):
             done = run_stage(repository, stage, commit, BRANCH_NAME="main", BUILD_NUMBER=str(code + 1))
             assert done.returncode == code, done.stdout + done.stderr
