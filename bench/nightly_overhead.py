@@ -1,8 +1,8 @@
 """Measure how the cost of ``ci report`` and ``ci gate`` grows with a history in a git branch.
 
 ``python bench/nightly_overhead.py [--clusters 1 20] [--nights 10 365] [--repeats 3]`` runs both jobs against git over HTTP on
-loopback. Every bundle is a copy of one real run of the etcd example, with its logs. Each night has a commit, an announcement, two
-decisions and a summary. On one night in fifty, one cluster fails.
+loopback. Every bundle is a copy of one real run of the etcd example, with its logs. Each night has a commit, an announcement,
+two decisions and a summary. On one night in fifty, one cluster fails.
 """
 
 from __future__ import annotations

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -25,6 +24,7 @@ from meshkit_chaos.history.storage_url_opener import shared_git_stores
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, ProjectSettings, is_remote, require_shared_storage
 from meshkit_chaos.redaction.credentials import without_password
+from meshkit_chaos.scratch import scratch_directory
 
 _ARTIFACTS_VARIABLE: Final = "MESHKIT_CHAOS_ARTIFACTS"
 
@@ -82,7 +82,7 @@ def open_trusted_job(steps: Steps, context: JobContext, history: str | None) -> 
     fetch_source_history(location)
     ref = f"origin/{context.trusted_branch}"
     with ExitStack() as stack:
-        scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="meshkit-chaos-history-")))
+        scratch = stack.enter_context(scratch_directory("history"))
         local = str(scratch / "history") if remote else location
         stack.enter_context(shared_git_stores(scratch))
         stack.enter_context(changed_variables({**git_variables(), HISTORY_VARIABLE: local, _ARTIFACTS_VARIABLE: artifacts}))

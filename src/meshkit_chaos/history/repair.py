@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
-from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence_archives import invocation_of, is_bundle
@@ -30,6 +28,7 @@ from meshkit_chaos.history.stored_files import (
     find_unsound_bundles,
     lost_marker,
 )
+from meshkit_chaos.scratch import scratch_directory
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +46,7 @@ def repair_history(history: History, remote: str) -> Iterator[Repair]:
     with ExitStack() as stack:
         area = None
         if remote:
-            stack.enter_context(shared_git_stores(Path(stack.enter_context(TemporaryDirectory(prefix="meshkit-chaos-git-")))))
+            stack.enter_context(shared_git_stores(stack.enter_context(scratch_directory("git"))))
             store = stack.enter_context(open_remote_store(remote))
             yield from _restore_from_commits(store)
             yield from _repair_project_list(store)

@@ -41,6 +41,7 @@ from meshkit_chaos.history.project_registry import (
 from meshkit_chaos.history.s3_store import BucketStore
 from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory, open_read_only
 from meshkit_chaos.redaction.credentials import without_password
+from meshkit_chaos.scratch import scratch_directory
 
 if TYPE_CHECKING:
     from meshkit_chaos.history.result_import_and_storage import History
@@ -203,8 +204,8 @@ def open_remote_store(location: str) -> Iterator[FileStore]:
     if location.startswith(git_branch_store.SCHEME) and (shared := _SHARED_BRANCHES.get()):
         yield shared(location)
     elif location.startswith(git_branch_store.SCHEME):
-        with tempfile.TemporaryDirectory(prefix="meshkit-chaos-git-") as scratch:
-            yield GitBranchStore(location, scratch=Path(scratch))
+        with scratch_directory("git") as scratch:
+            yield GitBranchStore(location, scratch=scratch)
     elif location.startswith(s3_store.SCHEME):
         yield BucketStore(location)
     elif "://" in location or (_SCHEME_LIKE.match(location) and not Path(location).is_dir()):
