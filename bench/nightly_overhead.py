@@ -1,8 +1,8 @@
 """Measure how the cost of ``ci report`` and ``ci gate`` grows with a history in a git branch.
 
 ``python bench/nightly_overhead.py [--clusters 1 20] [--nights 10 365] [--repeats 3]`` runs both jobs against git over HTTP on
-loopback. Every bundle is a copy of one real run of the etcd example, with its logs. Each night has a commit, an announcement,
-two decisions and a summary. On one night in fifty, one cluster fails.
+loopback. Every bundle is a copy of one real run of the demo's three passing etcd scenarios. Each night has a commit, an
+announcement, two decisions and a summary. On one night in fifty, one cluster fails.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ sys.path.append(str(Path(__file__).parents[1] / "tests" / "history"))
 from git_http_server import Traffic, serve_git
 from msgspec import structs
 
+import meshkit_chaos
 from meshkit_chaos.clock import ManualClock, ulid
 from meshkit_chaos.gate.stored_decisions import StoredDecisions
 from meshkit_chaos.git import config_variables
@@ -80,10 +81,13 @@ def create_project(clusters: int, nights: int) -> None:
     for line in ("init -q --bare -b main ../origin.git", "init -q -b main", "remote add origin ../origin.git"):
         git(line)
     tool("init")
+    demo = Path(meshkit_chaos.__file__).with_name("demo/chaos-scenarios.yaml").read_text()
+    Path("chaos-scenarios.yaml").write_text(demo.partition("  - id: leader-back-in-half-a-second")[0])  # that one must fail
+    Path("chaos-scenarios.test.yaml").unlink()
+    Path("chaos-gate.yaml").write_text('version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: ["*"]}]\n')
     Path(".gitignore").write_text("/chaos-*/\n")
     Path("chaos-notify.yaml").write_text(ROUTES)
-    environment = re.search(r"^environment: (\S+)", Path("chaos-scenarios.yaml").read_text(), re.MULTILINE)[1]
-    listed = "".join(f"  - {{id: c{number}, environment: {environment}}}\n" for number in range(clusters))
+    listed = "".join(f"  - {{id: c{number}, environment: etcd-lab.yaml}}\n" for number in range(clusters))
     Path("chaos-project.yaml").write_text(f"version: 1\nname: mesh\nroutes: chaos-notify.yaml\nspread: 0s\nclusters:\n{listed}")
     for night in range(nights):
         Path("code").write_text(str(night))

@@ -70,6 +70,7 @@ def format_utc_minute(wall_ns: int) -> str:
 
 
 _CROCKFORD = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
+_TO_BASE_32 = str.maketrans(_CROCKFORD, "0123456789ABCDEFGHIJKLMNOPQRSTUV")
 
 
 def ulid(clock: Clock) -> str:
@@ -79,5 +80,5 @@ def ulid(clock: Clock) -> str:
 
 
 def ulid_time(text: str) -> int:
-    """Return the wall time in ns of the ULID with which a text begins. Letters that a ULID cannot have count as zero."""
-    return sum(max(_CROCKFORD.find(letter), 0) << 5 * place for place, letter in enumerate(reversed(text[:10]))) * 1_000_000
+    """Return the wall time in ns of the ULID with which a text begins."""
+    return int(text[:10].translate(_TO_BASE_32), 32) * 1_000_000

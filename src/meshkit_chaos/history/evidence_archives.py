@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.clock import format_iso
+from meshkit_chaos.clock import format_iso, ulid_time
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence_file_classification import Evidence, digest, is_evidence
 
@@ -26,7 +26,6 @@ MAX_EVIDENCE_BYTES: Final = 128 * 2**20
 """The size limit for the evidence of one invocation. A nightly run of twenty scenarios has a few MB."""
 MAX_FILES: Final = 100_000
 REPAIR_HINT: Final = "import an intact copy of the results, or run `meshkit-chaos history repair`"
-_CROCKFORD: Final = str.maketrans("ABCDEFGHJKMNPQRSTVWXYZ", "ABCDEFGHIJKLMNOPQRSTUV")
 _ULID: Final = r"[0-9A-HJKMNP-TV-Z]{26}"
 _NAME: Final = re.compile(rf"runs/[0-9]{{4}}/[0-9]{{2}}/({_ULID})-([0-9a-f]{{16}})\.tar\.gz")
 _FOLDER: Final = re.compile(r"runs(?:/[^/]+){0,3}")
@@ -44,12 +43,7 @@ class BundleName:
     @property
     def at(self) -> int:
         """The start of the invocation, in ns since the epoch."""
-        return ulid_time_ns(self.invocation)
-
-
-def ulid_time_ns(ulid: str) -> int:
-    """Return the time in the first 48 bits of a ULID, in ns since the epoch."""
-    return int(ulid[:10].translate(_CROCKFORD), 32) * 10**6
+        return ulid_time(self.invocation)
 
 
 def is_bundle(name: str) -> bool:

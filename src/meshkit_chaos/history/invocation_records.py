@@ -14,9 +14,10 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
+from meshkit_chaos.clock import ulid_time
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, RecordedScenarios
-from meshkit_chaos.history.evidence_archives import decompress_limited, ulid_time_ns
+from meshkit_chaos.history.evidence_archives import decompress_limited
 from meshkit_chaos.history.evidence_file_classification import commit_key, digest
 from meshkit_chaos.json_codec import decode, encode
 
@@ -73,7 +74,7 @@ class RecordName(Struct, frozen=True, gc=False):
     @property
     def at(self) -> int:
         """The start of the invocation, in ns since the epoch."""
-        return ulid_time_ns(self.invocation)
+        return ulid_time(self.invocation)
 
 
 def parse_record_name(name: str) -> RecordName | None:
