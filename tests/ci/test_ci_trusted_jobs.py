@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ from threaded_server import serve_in_thread
 
 from meshkit_chaos.ci.job_variables import git_variables
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.scratch import scratch_directory
 
 pytestmark = pytest.mark.slow
 OVERRIDE = (
@@ -258,6 +260,18 @@ def test_the_next_job_removes_the_checkout_of_a_killed_job(team):
             live.send_signal(signal.SIGCONT)
             live.communicate()
     assert (live.returncode, count_leftovers()) == (0, (0, 0))
+
+
+def test_a_scratch_directory_stays_while_it_is_needed(tmp_path, monkeypatch):
+    """A rollback may need the scripts in a worktree. Neither its own job nor the next one removes it until then."""
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    scratch = partial(scratch_directory, "build", is_needed=lambda folder: (folder / "needed").exists())
+    with scratch() as first:
+        (first / "needed").touch()
+    with scratch():
+        (first / "needed").unlink()
+    with scratch():
+        assert not first.exists()
 
 
 def test_a_cancelled_job_removes_its_temporary_checkout(team):
