@@ -45,6 +45,8 @@ def build(team):
     Path("server.c").write_text("#include <unistd.h>\nint main(void) { return pause(); }\n")
     Path("server.conf").write_text("timeout 1\n")
     Path("chaos-bin").mkdir()
+    Path("chaos-bin/.keep").touch()  # a new checkout needs the directory too
+    team.git("add", "--force", "chaos-bin/.keep")
     return team.push()
 
 

@@ -201,6 +201,18 @@ def test_conflicting_copies_close_the_gate_until_the_repair(team):
     assert gate(team, commit) == 0
 
 
+def test_repair_does_not_forget_an_announcement(team):
+    """The announced run may have failed, so only a later pass opens the gate."""
+    team.edit("chaos-project.yaml", "git:origin#chaos-history", str(team.folder / "shared"))
+    commit = team.push()
+    assert (team.ci("report", str(run_night(team, "first"))), team.ci("start")) == (0, 0)
+    (announcement,) = (team.folder / "shared/artifacts/announcements").rglob("*.json")
+    announcement.write_bytes(b"{")
+    repair(team)
+    assert (run(["history", "verify"]), gate(team, commit)) == (0, 2)
+    assert team.ci("report", str(run_night(team, "second"))) == 0
+
+
 def test_unreachable_history_does_not_silence_a_failure(team, slack):
     """The job fails, and the gate is closed although the job's own results passed."""
     team.edit("chaos-project.yaml", "git:origin#", f"git:{team.folder}/gone.git#")

@@ -137,7 +137,7 @@ def test_history_commands_accept_any_name_of_a_commit(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize("edit", ["a faster system", "a raised limit"])
 def test_an_uncommitted_fix_makes_no_release_ready_and_resolves_no_failure(tmp_path, monkeypatch, edit):
-    """Both happen once the fix is committed."""
+    """The failure is resolved, and the gate opens, once the fix is committed."""
     start_slow_project(tmp_path, monkeypatch, STRICT)
     Path("chaos-notify.yaml").write_text(ROUTES)
     commit_and_push()
@@ -150,7 +150,10 @@ def test_an_uncommitted_fix_makes_no_release_ready_and_resolves_no_failure(tmp_p
     experiment = imported_run()
     assert (list_occasions(failure, experiment), is_ready()) == (["first-failure"], False)
     commit_and_push()
-    assert (list_occasions(failure, experiment, imported_run()), is_ready()) == (["first-failure", "recovered"], True)
+    assert list_occasions(failure, experiment, imported_run()) == [], "a resolved failure is no news"
+    assert gate_decision()["open"]
+    if edit == "a faster system":
+        assert is_ready()
 
 
 @pytest.mark.nightly

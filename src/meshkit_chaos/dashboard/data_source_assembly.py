@@ -6,6 +6,8 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from msgspec import structs
+
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.release_check_workflow import Gate
@@ -75,7 +77,7 @@ def build_sources(
         gate_files=GateFiles(
             overrides=gate.load_overrides_file,
             log=lambda: gate_log.read() if gate_log is not None else None,
-            decide=partial(gate.decide, history),
+            decide=partial(structs.replace(gate, accepts_partial=True).decide, history),
             is_retired=lambda reader: build_retirement_check(history, reader, rules, policy_ref),
             decisions=StoredDecisions(history.store).newest,
         ),

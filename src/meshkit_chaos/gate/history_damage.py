@@ -31,8 +31,8 @@ _Problem = tuple[str, str]
 class HistoryCheck:
     """The state of a history's files. Create it before deciding, so that no concurrent import escapes both."""
 
-    def __init__(self, index: IndexReader, store: Store) -> None:
-        self._index, self._store = index, store
+    def __init__(self, index: IndexReader, store: Store, *, accepts_partial: bool) -> None:
+        self._index, self._store, self._accepts_partial = index, store, accepts_partial
         self.unlisted: ChaosError | None = None
         try:
             self._files = StoredFiles.list_results(store)
@@ -69,10 +69,14 @@ class HistoryCheck:
                 yield sentence, "import its results again, or test and release another commit"
         own = {one.invocation for one in sources.candidates if subject.tested_by(one) or subject.is_named_by_failure(one)}
         bundles = [name for name in map(self._index.bundle_of, sorted(own)) if name in files.known]
-        yield from ((f"the history is damaged: {why}", _REPAIR) for _, why in find_unsound_bundles(files, bundles))
+        for name in bundles if status.is_partial and not self._accepts_partial else ():
+            if name not in files.bundles and name not in files.dropped:
+                yield f"the bundle {name} was not pulled", "pass this build's commit to `meshkit-chaos history pull --commit`"
+        unsound = find_unsound_bundles(files, bundles, may_be_missing=status.is_partial)
+        yield from ((f"the history is damaged: {why}", _REPAIR) for _, why in unsound)
         # A decision that used an override counts its renewals, and may be the only record of a revocation.
         checked = [
-            *(name for name in bundles if name not in files.dropped),
+            *sorted(files.bundles.intersection(bundles) - files.dropped),
             *filter(used_override, decision_names(self._store)),
         ]
         damage = filter(None, (find_damage(*file) for file in read_files(self._store, checked)))

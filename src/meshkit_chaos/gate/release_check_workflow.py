@@ -57,6 +57,8 @@ class Gate(Struct, frozen=True, kw_only=True):
     overrides_ref: str | None = None
     signers: Path | None = None
     log: Path | None = None
+    accepts_partial: bool = False
+    """Whether to decide on a build whose bundles were not pulled. That is enough for a page, but not for a release."""
 
     def load_overrides_file(self) -> Overrides:
         """Read the overrides file. Raises UsageError, and DocumentError with all problems."""
@@ -77,7 +79,7 @@ class Gate(Struct, frozen=True, kw_only=True):
         ``reader`` reads the same history. ``file`` holds the overrides as they were read, and their review status is determined
         here from git and the log. The gate stays closed if its log was altered.
         """
-        log, files = self._verify_log(), HistoryCheck(history, history.store)
+        log, files = self._verify_log(), HistoryCheck(history, history.store, accepts_partial=self.accepts_partial)
         checked = check_signatures(file.entries, self.signers) if self.signers else ()
         overrides = self._with_override_history(file, policy, log, None if files.unlisted else history.store)
 

@@ -28,6 +28,11 @@ def announced_commit_key(name: str) -> str | None:
     return found[1] if found else None
 
 
+def emptied_announcement(name: str) -> str:
+    """Return the name of an empty announcement with the same time and commit. The gate takes it to cover every scenario."""
+    return f"{name.rpartition('-')[0]}-{digest(b'')[:16]}.json"
+
+
 def verify_announcement_file(name: str, data: bytes) -> bytes:
     """Return an announcement's bytes. Raises HistoryProblem if they do not match the digest in its name."""
     if not name.endswith(f"-{digest(data)[:16]}.json"):

@@ -12,6 +12,7 @@ from meshkit_chaos.errors import ChaosError, HistoryProblem, PluginError
 from meshkit_chaos.history.announcement_files import announced_commit_key
 from meshkit_chaos.history.bundle_evaluation import DocumentRenderer, no_documents, read_bundle
 from meshkit_chaos.history.evidence_archives import parse_bundle_name
+from meshkit_chaos.history.evidence_file_classification import commit_key
 from meshkit_chaos.history.file_store import FileStore, read_files, require_content
 from meshkit_chaos.history.gate_decision_file_names import decided_at, used_override
 from meshkit_chaos.history.invocation_records import InvocationRecord, decode_record
@@ -141,8 +142,8 @@ class _Importer:
                 raise
             except ChaosError as error:
                 self.rejected.append((name, error.message))
-                if record is None:
-                    self.damage.append(Damage(f"{UNKNOWN_RESULT}: {error.message}"))
+                commit = commit_key(record.invocation.subject.get("commit", "")) if record else ""
+                self.damage.append(Damage(error.message if record else f"{UNKNOWN_RESULT}: {error.message}", commit))
             if number % _BATCH_SIZE == 0:
                 logger.info(f"evaluated {number} of {len(bundles)} bundles")
 

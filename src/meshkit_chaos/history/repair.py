@@ -10,6 +10,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass
 
 from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.announcement_files import announced_commit_key, emptied_announcement
 from meshkit_chaos.history.evidence_archives import invocation_of, is_bundle
 from meshkit_chaos.history.file_store import FileStore, read_files
 from meshkit_chaos.history.git_branch_store import GitBranchStore
@@ -113,6 +114,9 @@ def _plan_losses(
     """Return the changes that make a store consistent without its ``damaged`` files, and their descriptions by file."""
     changes = dict[str, bytes | None].fromkeys(damaged)
     actions = {name: "removed; repeat its `history invalidate`" if is_mark(name) else "removed" for name in sorted(damaged)}
+    for name in filter(announced_commit_key, damaged):
+        changes[emptied_announcement(name)] = b""
+        actions[name] = "emptied; its commit needs a later pass of every required scenario"
     ranks = {one.bundle: one.rank for one in files.read_records(files.known)}
     for bundle in sorted(files.known - ranks.keys()):
         if record := files.load_record(bundle):
