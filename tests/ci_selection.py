@@ -68,7 +68,6 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "ground_truth/test_truth_real.py::test_a_real_run_has_no_wrong_verdict": ("0", "1"),
     "history/test_history_partial_pull.py::test_old_results_that_close_the_gate_are_pulled": 1,
     "history/test_history_postgres.py::test_concurrent_writers_store_each_invocation_once": 0,
-    "history/test_history_postgres.py::test_prune_can_exceed_the_servers_lock_limit": 0,
     "history/test_history_projects.py::test_a_fork_that_joined_a_project_can_leave_it": 5,
     "history/test_history_projects.py::test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_names": 1,
     "history/test_history_versions.py::test_both_versions_notify_each_cause_once": 1,

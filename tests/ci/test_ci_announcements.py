@@ -127,6 +127,25 @@ def test_only_the_announced_run_may_have_a_slower_clock(team, monkeypatch, url, 
     assert team.ci("gate") == code
 
 
+def test_an_attempt_does_not_answer_for_the_next_one(team, monkeypatch):
+    """Both attempts have the same URL."""
+    monkeypatch.setenv("BUILD_URL", "https://ci.example/1")
+    announce(team)
+    assert team.night() == (0, 0)
+    announce(team)
+    assert (team.ci("gate"), team.night()) == (2, (0, 0))
+
+
+def test_a_pipeline_does_not_answer_for_one_that_was_announced_later(team, monkeypatch):
+    """They overlap, so the first one's pass is newer than the second announcement."""
+    for number in (1, 2):
+        monkeypatch.setenv("BUILD_URL", f"https://ci.example/{number}")
+        announce(team)
+    for number, code in ((1, 2), (2, 0)):
+        monkeypatch.setenv("BUILD_URL", f"https://ci.example/{number}")
+        assert team.night() == (0, code)
+
+
 def test_a_damaged_announcement_covers_its_whole_commit(team, shared):
     """It announced nothing that is required. Other commits are not affected, and a later pass clears it."""
     team.push()

@@ -178,13 +178,38 @@ def test_damage_closes_the_gate_only_for_its_build_until_a_copy_is_stored(team, 
     assert (gate(team, first), gate(team, second)) == (0, 0)
 
 
-@pytest.mark.parametrize("pattern", ["samples/*", "journal.jsonl", "invocation.jsonl"])
-def test_failure_that_arrives_damaged_still_blocks(team, pattern):
-    """Neither a retry nor a repair clears it."""
+def cut_after_first_line(file):
+    file.write_bytes(file.read_bytes().splitlines(keepends=True)[0])
+
+
+def cut_short(file):
+    file.write_bytes(file.read_bytes()[:10])
+
+
+def replace_by_the_passes(file):
+    shutil.copy(min(file.parents[2].glob(f"passed/*/{file.name}")), file)
+
+
+def lose_with_the_verdict(file):
+    file.unlink()
+    (file.parents[3] / "verdict.json").unlink()
+
+
+@pytest.mark.parametrize(
+    ("pattern", "damage"),
+    [
+        ("samples/*", cut_short),
+        ("journal.jsonl", cut_after_first_line),
+        ("journal.jsonl", lose_with_the_verdict),
+        *(("invocation.jsonl", how) for how in (cut_after_first_line, cut_short, Path.unlink, replace_by_the_passes)),
+    ],
+)
+def test_failure_that_arrives_damaged_still_blocks(team, slack, pattern, damage):
+    """It is notified, and neither a retry nor a repair clears it."""
     flaky, failed, passed = run_flaky_build(team)
-    file = min(failed.rglob(pattern))
-    file.write_bytes(file.read_bytes().splitlines(keepends=True)[0][: None if pattern.endswith("jsonl") else 10])
-    assert (team.ci("report", "--store-only", str(failed)), team.ci("report", str(passed))) == (2, 1)
+    damage(min(failed.rglob(pattern)))
+    assert team.ci("report", str(failed), str(passed)) == 1
+    assert ("stored, but the gate is closed" in team.log, "leader-killed" in str(slack.messages)) == (True, True)
     repair(team)
     assert gate(team, flaky) == 1
 

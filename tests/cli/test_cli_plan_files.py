@@ -58,7 +58,7 @@ def test_plan_lists_the_system_the_test_and_their_uncommitted_changes(capsys: py
     assert (shown["edited"], shown["edited_tests"]) == (["app/new.sh", "app/start.sh"], ["checks/read.sh"])
     assert run(["plan"]) == 0
     text = capsys.readouterr().out
-    assert all(part in text for part in (shown["commit"][:12], "VERSION, app/", "app/new.sh, app/start.sh, checks/read.sh"))
+    assert all(part in text for part in (shown["commit"][:12], "(settings), app/", "app/new.sh, app/start.sh, checks/read.sh"))
 
 
 @pytest.mark.parametrize("command", ["true", "git init"])

@@ -283,8 +283,8 @@ def test_a_failed_night_of_main_counts(tmp_path, monkeypatch, subject, then):
     assert gate_decision()["items"][0]["commands"][0].endswith("--subject branch=main")
     imported_run()
     if then == "prune":
-        command("history", "prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", "1", "--yes")
-        assert "fail" not in command("history", "list").out
+        command("history", "prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", "0", "--yes")
+        assert not list(Path("chaos-history/artifacts/runs").rglob("*.gz"))
     assert blocking_codes() == {"a": "failed"}
 
 

@@ -136,7 +136,7 @@ def test_one_round_of_advice_covers_every_cluster(results, more):
     rules = policy(f"{CLUSTERS}, {more}")
     results = [*results, result("pass", 90, "eu", commit="other"), result("pass", 91, "us", commit="other")]
     (item,) = check(rules, *results).items
-    lines = [line for line in item.commands if " run " in line and line in item.remedy]
+    lines = [line for line in item.commands if " run " in line and line in item.remedy and "--offset" not in line]
     assert len(lines) == 2
     for number, line in enumerate(lines):
         repeats = int(found[1]) if (found := re.search(r"--repeat (\d+)", line)) else 1

@@ -19,6 +19,7 @@ from gate_repository import (
     run_and_import,
     run_gate_check,
 )
+from history_builder import open_test_history, prune_as_an_earlier_release
 from in_process_cli import command, write_scenario_files
 from virtual_runs import scenario_file_text, scenario_text
 
@@ -345,7 +346,9 @@ def test_failure_blocks_under_any_name_of_its_commit(repository: Path) -> None:
     for name in (commit, commit[:8], "v1", "HEAD"):
         assert run_gate_check(subject=name).code == 1, name
     command("history", "prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", 1, "--yes")
-    assert len(json.loads(command("history", "list", "--format", "json").out)) == 1
+    assert run_gate_check(subject="v1").code == 1
+    with open_test_history(Path("chaos-history")) as history:
+        prune_as_an_earlier_release(history, history.invocations()[-1].invocation)
     ended = run_gate_check(subject="v1")
     assert (ended.code, "since pruned" in ended.out) == (1, True)
 

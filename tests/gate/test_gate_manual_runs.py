@@ -233,6 +233,7 @@ def test_a_tickets_command_repeats_only_the_failed_run(tmp_path, monkeypatch, re
     Path("mesh.yaml").write_text(MESH % SLOW)
     Path("chaos-notify.yaml").write_text(ROUTES % "mesh")
     write_scenarios("a", more=f"    repeats: {repeats}\n")
+    commit_and_push()
     (line,) = set(re.findall(r'"command": ?"([^"]+)"', command("notify", "preview", imported_run()).out))
     assert command(*shlex.split(line)[1:], "--out", "again").code == 1
     assert len(json.loads(Path("again/verdict.json").read_text())["runs"]) == 1

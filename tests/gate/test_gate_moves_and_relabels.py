@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from gate_repository import git
-from in_process_cli import command
+from history_builder import open_test_history, prune_as_an_earlier_release
 from life_model import FAST, LAX, MESH, POLICY, SLOW
 from real_repository import blocking_codes, commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
 
@@ -169,6 +169,7 @@ def test_the_advice_for_a_pruned_failure_starts_with_a_run(tmp_path, monkeypatch
     imported_run()
     commit_and_push()
     imported_run()
-    command("history", "prune", "--keep", "0s", "--keep-failing", "0s", "--keep-last", 1, "--yes")
+    with open_test_history(Path("chaos-history")) as history:
+        prune_as_an_earlier_release(history, history.invocations()[-1].invocation)
     (item,) = gate_decision(build)["items"]
     assert (item["code"], ["meshkit-chaos run" in one for one in item["commands"]]) == ("failed", [True])

@@ -112,6 +112,8 @@ def test_an_interrupted_rerun_does_not_hide_a_failure(tmp_path, monkeypatch, his
     (journal,) = Path("results/rerun").glob("runs/a/*/journal.jsonl")
     lines = journal.read_text().splitlines(keepends=True)
     journal.write_text("".join(takewhile(lambda line: "effect.observed" not in line, lines)))
+    for verdict in Path("results/rerun").rglob("verdict.json"):  # a killed runner writes none
+        verdict.unlink()
     assert command("history", "import", "results/rerun").code == 0
     assert f"became {shown}" in command("history", "compare", f"commit={old}", f"commit={new}").out
     assert ("a newer run of this commit has no verdict" in export_pages()[1]) == (shown == "fail")

@@ -25,5 +25,5 @@ def test_index_marks_runs_without_faults_as_watched(tmp_path: Path, golden) -> N
         assert (faultless.watched, faulted.watched) == (True, False)
         assert faultless.sentence == golden
         cells = DatabaseOverview(history.database).cells([one.invocation for one in (faultless, faulted)])
-        assert {summarise_as_cell(one) for one in (faultless, faulted)} == set(cells)
+        assert sorted(map(summarise_as_cell, (faultless, faulted)), key=repr) == sorted(cells, key=repr)
         assert verify_history(history).problems == ()

@@ -83,7 +83,10 @@ def test_contradicting_evidence_is_a_problem(tmp_path: Path, altered: str) -> No
     changed: Evidence = {**whole, name: whole[name].replace(b"1", b"2", 1) if name.endswith("jsonl") else b"other"}
     with open_test_history(tmp_path / "history") as history:
         history.add(write_results_dir(whole, tmp_path / "out"))
-        assert name.rpartition("/")[2] in history.add(write_results_dir(changed, tmp_path / "changed")).problem
+        assert (
+            name.rpartition("/")[2].removesuffix(".jsonl")
+            in history.add(write_results_dir(changed, tmp_path / "changed")).problem
+        )
         assert len(history.invocations()) == 1
 
 

@@ -34,7 +34,7 @@ def test_index_stores_injection_offsets(tmp_path: Path) -> None:
         assert [run.spread for run in spread.runs] == [10 * SECOND] * 3
         assert len({run.moment for run in spread.runs}) == 3
         cells = DatabaseOverview(history.database).cells([one.invocation for one in (spread, plain)])
-        assert {summarise_as_cell(one) for one in (spread, plain)} == set(cells)
+        assert sorted(map(summarise_as_cell, (spread, plain)), key=repr) == sorted(cells, key=repr)
         assert {one.window for one in cells} == {0, 10 * SECOND}
         with history.database.writing() as connection:
             connection.exec_driver_sql("DELETE FROM strikes")
@@ -72,6 +72,6 @@ def test_runs_at_a_fixed_offset_form_their_own_group(tmp_path: Path, golden) -> 
         results = all_results(history)
         assert [distinct_windows([one]) for one in results] == [(10 * SECOND,), (FIXED_OFFSET, 10 * SECOND), (FIXED_OFFSET,)]
         cells = DatabaseOverview(history.database).cells([one.invocation for one in results])
-        assert {summarise_as_cell(one) for one in results} == set(cells)
+        assert sorted(map(summarise_as_cell, results), key=repr) == sorted(cells, key=repr)
         assert {one.window for one in cells} == {FIXED_OFFSET, 10 * SECOND}
         assert describe_offsets(results[::-1]) == golden

@@ -156,7 +156,7 @@ def test_index_is_rebuilt_from_the_artifacts_alone(tmp_path: Path) -> None:
         assert all_results(history) == before
 
 
-def test_rebuild_drops_no_evidence(tmp_path: Path, golden) -> None:
+def test_rebuild_drops_no_evidence(tmp_path: Path) -> None:
     """An invocation whose bundle is missing stays in the index unchanged, and the rebuild reports it."""
     with open_test_history(tmp_path / "h") as history:
         fill_history(history, tmp_path)
@@ -164,7 +164,7 @@ def test_rebuild_drops_no_evidence(tmp_path: Path, golden) -> None:
         history.store.change({max(history.bundles().values()): None})
         rebuilt = rebuild_index(history)
         assert all_results(history) == before
-        assert [why for _, why in rebuilt.problems] == golden
+        assert [name for name, _ in rebuilt.problems] == [max(history.bundles().values())]
 
 
 class _StoreWithConcurrentPrune(FolderStore):

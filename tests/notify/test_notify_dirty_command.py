@@ -19,5 +19,7 @@ def test_the_command_names_the_results_directory(tmp_path, monkeypatch, out):
     lines = journal.read_text().splitlines(keepends=True)
     injected = next(number for number, line in enumerate(lines) if "fault.injected" in line)
     journal.write_text("".join(lines[: injected + 1]))
+    for verdict in Path(out).rglob("verdict.json"):  # a killed runner writes none
+        verdict.unlink()
     assert command("history", "import", out).code == 0
     assert shlex.join(["meshkit-chaos", "recover", out]) in command("notify", "preview", out).out

@@ -103,8 +103,9 @@ def test_invalid_spread_is_rejected(tmp_path: Path, window: str) -> None:
     assert not (tmp_path / "out").exists()
 
 
-def test_plan_and_console_show_the_injection_offset(tmp_path: Path, golden) -> None:
+def test_plan_and_console_show_the_injection_offset(tmp_path: Path, golden, monkeypatch) -> None:
     """``plan`` shows the injection offset, and so does a run whose window comes from the command line."""
+    monkeypatch.chdir(tmp_path)
     file = write_scenario_files(tmp_path, SPREAD)
     shown = command("plan", "--file", file, "--seed", 1)
     assert shown.out == golden

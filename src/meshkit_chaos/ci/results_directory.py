@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.campaign.invocation_event_log import LOG
+from meshkit_chaos.campaign.scenario_loop import RUNS
 from meshkit_chaos.ci.job_context import JobContext
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.errors import ChaosError, EnvironmentDirty
@@ -16,6 +17,7 @@ from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.artifact_secret_scrubbing import QUARANTINE_SUFFIX, prepare_for_upload
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
 
 RESULTS: Final = Path("chaos-results")
 _UNFINISHED: Final = ".unfinished"
@@ -62,8 +64,12 @@ def set_aside_earlier_results(steps: Steps, job: JobContext, *, allow_commands: 
 
 
 def find_results(folders: Iterable[Path]) -> list[Path]:
-    """Return the results directories in or below these directories, however the artifacts were unpacked."""
-    return sorted({log.parent for folder in folders for log in folder.rglob(LOG)})
+    """Return the results directories in or below these directories, however they were unpacked, even without their log."""
+    found = set[Path]()
+    for folder in folders:
+        found.update(log.parent for log in folder.rglob(LOG))
+        found.update(journal.parents[3] for journal in folder.rglob(f"{RUNS}/*/*/{JOURNAL}"))
+    return sorted(found)
 
 
 def _prefix(job: JobContext) -> str:

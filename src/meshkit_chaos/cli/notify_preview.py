@@ -147,16 +147,12 @@ def _format_explanation(explanation: ExplainedEvent) -> list[str]:
 def _evaluate_results_directory(out: Path) -> EvaluatedBundle:
     """Evaluate the runs in a results directory as an import into the history would, but store nothing.
 
-    Raises HistoryProblem if the directory has no invocation log.
+    Raises JournalDamaged if the directory has no invocation.
     """
     from meshkit_chaos.history.bundle_evaluation import evaluate_evidence  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.evidence_archives import collect_evidence  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.history.damaged_results import collect_results  # noqa: PLC0415  # start-up time
 
-    evidence = collect_evidence(out)
-    if INVOCATION_LOG not in evidence:
-        raise HistoryProblem(f"{out} contains no {INVOCATION_LOG}", hint="pass the directory that you used as --out")
-    return evaluate_evidence(evidence, out=out)
+    return evaluate_evidence(collect_results(out), out=out)
 
 
 def _render_messages(

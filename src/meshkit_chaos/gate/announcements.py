@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from fnmatch import fnmatchcase
-from functools import cache, cached_property
+from functools import cached_property
 from pathlib import PurePosixPath
 
 import msgspec
@@ -13,10 +13,13 @@ from msgspec import Struct, structs
 from meshkit_chaos.clock import Clock, ulid_time
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.scenario_definition_types import Place
 from meshkit_chaos.history.announcement_files import FOLDER, announced_commit_key, announcement_name, verify_announcement_file
+from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.evidence_file_classification import commit_key
 from meshkit_chaos.history.file_store import Store
+from meshkit_chaos.history.outage_retry import HistoryAway
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.scenario.owner_and_tag_matching import have_common_name
 
@@ -56,31 +59,34 @@ def store_announcement(store: Store, announcement: Announcement, clock: Clock) -
 
 
 class Announcements:
-    """The announcements of a build's commit until ``now``. Only those that are requested are read."""
+    """The announcements of a build's commit until ``now``."""
 
     def __init__(self, store: Store | None, subject: Subject, *, now: int) -> None:
         self._store, self._subject, self._now = store, subject, now
         self._commit = subject.full_hash or subject.commit
-        self._read = cache(self._read_file)
-
-    def since(self, start: int) -> Iterator[Announcement]:
-        """Yield the announcements that were made from a time on, newest first."""
-        if isinstance(self._names, ChaosError):
-            yield Announcement(commit=self._commit, at=self._now, problem=self._names.message)
-            return
-        found = (self._read(name, at) for at, name in self._names if start <= at <= self._now)
-        yield from (announcement for announcement in found if self._subject.is_commit(announcement.commit))
 
     @cached_property
-    def _names(self) -> list[tuple[int, str]] | ChaosError:
-        """The time and the name of each file that has the commit's key."""
+    def all(self) -> list[Announcement]:
+        """The announcements, newest first."""
         try:
             names = self._store.names(FOLDER) if self._store is not None and self._commit else ()
-        except ChaosError as error:
-            return error
+        except HistoryAway as error:
+            return [Announcement(commit=self._commit, at=self._now, problem=error.message)]
+        except ChaosError:  # a gate that may not list the store says so in a note
+            return []
         key = commit_key(self._commit)
-        own = (name for name in names if announced_commit_key(name) == key)
-        return sorted(((ulid_time(PurePosixPath(name).name), name) for name in own), reverse=True)
+        dated = sorted((ulid_time(PurePosixPath(name).name), name) for name in names if announced_commit_key(name) == key)
+        found = (self._read_file(name, at) for at, name in reversed(dated) if at <= self._now)
+        return [announcement for announcement in found if self._subject.is_commit(announcement.commit)]
+
+    def date(self, result: PastScenario) -> int:
+        """Return the time of the announcement that a result answers, or else its own.
+
+        So a pipeline never answers for a later one or a later attempt, and its runner's clock hardly matters.
+        """
+        own = [one.at for one in self.all if one.ci_run and one.ci_run == result.context.ci_run]
+        ahead = (at for at in own[-1:] if at <= result.at + CLOCK_TOLERANCE.ns)
+        return next((at for at in own if at <= result.at), None) or next(ahead, result.at)
 
     def _read_file(self, name: str, at: int) -> Announcement:
         assert self._store is not None

@@ -9,18 +9,18 @@ from typing import Final
 
 from meshkit_chaos.gate.announcements import Announcement
 from meshkit_chaos.gate.classification import Classified, Classifier
-from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.policy_data_model import Requirement
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, Place
 from meshkit_chaos.gate.scenario_selection import explicit_scenarios, select_scenarios
 from meshkit_chaos.gate.sources import Sources, newest_first
 from meshkit_chaos.gate.uncleared_misses import with_repeated_windows
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
+from meshkit_chaos.history.partial_pull import STREAK_LENGTH
 from meshkit_chaos.history.result_grouping_by_cluster import restrict_to_cluster
 from meshkit_chaos.input_files import SCENARIOS
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 
-_TRAIL_LENGTH: Final = 20
+_TRAIL_LENGTH: Final = STREAK_LENGTH
 """The number of a scenario's newest results that show when a problem began, and how the scenario is usually run."""
 
 
@@ -79,12 +79,13 @@ class Case:
         commit = [found for found in results if self.sources.subject.is_commit(found.result.subject.get("commit", ""))]
         # Another run must show as much as the announced one would have, although it may have built other binaries.
         replacing = (*self.within(slot), *(found for found in commit if found.standing == "other-build"))
-        for announcement in self.sources.announcements.since(max((found.result.at for found in replacing), default=0)):
-            own = (found.result.at for found in commit if found.result.context.ci_run == announcement.ci_run)
-            skew = CLOCK_TOLERANCE.ns if announcement.ci_run else 0
-            if not any(at > announcement.at - skew for at in own) and self._is_announced(slot, announcement):
-                return announcement
-        return None
+        announcements = self.sources.announcements
+        answered = max((announcements.date(found.result) for found in replacing), default=0)
+        own = {announcements.date(found.result) for found in commit}
+        return next(
+            (one for one in announcements.all if one.at > answered and one.at not in own and self._is_announced(slot, one)),
+            None,
+        )
 
     def _is_announced(self, slot: Slot, announcement: Announcement) -> bool:
         """Return whether an announcement covers a slot, under the scenario's required labels or those with which it ran."""

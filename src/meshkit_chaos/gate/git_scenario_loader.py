@@ -169,7 +169,7 @@ class GitScenarios:
 
     def _find_invalid_files(self) -> Iterator[Obstacle]:
         source = self.source
-        for commit in dict.fromkeys((source.commit, self.build if self.build != source.base else "")):
+        for commit in dict.fromkeys((source.commit, source.trunk, self.build if self.build != source.base else "")):
             if invalid := [path for path, file in self._select_files(commit).items() if file is None]:
                 yield Obstacle(
                     f"{', '.join(invalid)} of commit {commit[:12]} cannot be loaded, so the required scenarios are not known",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct, structs
 
@@ -34,12 +34,14 @@ from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.data_model import HistoryReader
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.project_store_opener import read_history
-from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.directory_content import combine_digests, hash_content, list_build
+
+if TYPE_CHECKING:
+    from meshkit_chaos.history.result_import_and_storage import History
 
 _WORKING_TREE_NOTE: Final = (
     "the policy was read from the working tree; pass --policy-ref so that a commit cannot change its own policy"

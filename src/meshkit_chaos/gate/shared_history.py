@@ -12,8 +12,6 @@ from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.git import git_output
 from meshkit_chaos.history.partial_pull import PartialPull
 from meshkit_chaos.history.project_store_opener import open_history
-from meshkit_chaos.history.remote_project_area import open_project_area
-from meshkit_chaos.history.remote_pull import pull
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, ProjectSettings, is_remote
 from meshkit_chaos.redaction.credentials import without_password
@@ -30,6 +28,9 @@ def find_shared_history(project: ProjectSettings) -> str:
 
 def pull_shared_history(remote: str, policy: Policy, subject: Subject, *, history: str, artifacts: str | None) -> str:
     """Pull what a decision about a build needs into the local ``history``. Return why that failed, or else ""."""
+    from meshkit_chaos.history.remote_project_area import open_project_area  # noqa: PLC0415  # slow to import
+    from meshkit_chaos.history.remote_pull import pull  # noqa: PLC0415  # slow to import
+
     shown, window = without_password(remote), pass_window(policy)
     logger.info(f"pulling {shown}")
     with open_history(history, artifacts=artifacts, make=True) as opened:

@@ -1,22 +1,86 @@
 """Detection of results that were damaged on their way to the history, as by an interrupted download.
 
-Such a run evaluates as invalid or as crashed, and a retry would replace it. So the ``verdict.json`` that the runner wrote is
-kept as the witness of its failures.
+Such a run evaluates as invalid or as crashed, and a retry would replace it. So the ``verdict.json`` files that the runner
+wrote serve as witnesses of its failures.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 from pathlib import Path
+from typing import Final, TypeVar
 
 import msgspec
 
+from meshkit_chaos.campaign.invocation_event_log import (
+    LOG,
+    AnnouncedScenario,
+    InvocationStarted,
+    RunAnnounced,
+)
 from meshkit_chaos.campaign.result_loader import Results
-from meshkit_chaos.json_codec import decode
+from meshkit_chaos.campaign.scenario_loop import RUNS, VERDICT
+from meshkit_chaos.clock import ulid_time
+from meshkit_chaos.errors import JournalDamaged
+from meshkit_chaos.history.data_model import DEFAULT_FILE
+from meshkit_chaos.history.evidence_archives import collect_evidence, is_ulid
+from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
 from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.scenario.model import Repeats
+
+_Reported = TypeVar("_Reported", InvocationVerdict, Verdict)
+_REBUILT: Final = "rebuilt from verdict.json"
+"""Stands for the tool's version in a log that replaces a lost one."""
+
+
+def collect_results(out: Path) -> dict[str, bytes]:
+    """Read the evidence in a results directory. A log that is lost, or is not that of its runs, is rebuilt if possible.
+
+    Raises JournalDamaged or HistoryProblem.
+    """
+    evidence, reported = collect_evidence(out), _read_file(out / VERDICT, InvocationVerdict)
+    try:
+        started = decode(evidence[LOG].partition(b"\n")[0], InvocationStarted)
+    except (KeyError, msgspec.MsgspecError, ValueError, RecursionError) as error:
+        if reported is None:
+            problem = f"{out / LOG} does not begin with invocation.started" if LOG in evidence else f"{out} contains no {LOG}"
+            raise JournalDamaged(problem, hint="pass the whole directory that you used as --out") from error
+        return evidence | {LOG: _rebuild_log(reported)}
+    if reported is None or started.invocation == reported.invocation:
+        return evidence
+    journals = b"".join(data for name, data in evidence.items() if name.endswith(JOURNAL))
+    is_foreign = any(run.run.encode() in journals for run in reported.runs)  # otherwise verdict.json is the misplaced file
+    return evidence | {LOG: _rebuild_log(reported)} if is_foreign else evidence
+
+
+def _rebuild_log(reported: InvocationVerdict) -> bytes:
+    scenarios = (
+        AnnouncedScenario(
+            id=one.scenario, title=one.title, repeats=Repeats(up_to=len(one.runs) or 1), severity=one.severity, owner=one.owner
+        )
+        for one in reported.scenarios
+    )
+    started = InvocationStarted(
+        invocation=reported.invocation,
+        tool=_REBUILT,
+        file=DEFAULT_FILE,
+        file_digest="",
+        environment="",
+        seed=0,
+        subject=reported.subject,
+        selection=(_REBUILT,),
+        scenarios=tuple(scenarios),
+        wall_ns=ulid_time(reported.invocation),
+    )
+    runs = (
+        RunAnnounced(scenario=one.scenario, number=one.repeat, run=one.run, folder=f"{RUNS}/{one.scenario}/{one.repeat:03d}")
+        for one in reported.runs
+    )
+    return b"".join(encode(line) + b"\n" for line in (started, *runs))
 
 
 def restore_failures(results: Results, out: Path | None) -> tuple[Results, str]:
@@ -25,8 +89,9 @@ def restore_failures(results: Results, out: Path | None) -> tuple[Results, str]:
     ``out`` is the directory from which the results came.
     """
     verdict, started = results.verdict, results.started
-    runs, reported = {run.run: run for run in verdict.runs}, _read_reported_runs(out, started.invocation)
-    damage = dict(_find_unreadable_runs(verdict))
+    runs, reported = {run.run: run for run in verdict.runs}, _read_reported_runs(out, results)
+    damage = {"": f"its {LOG} was lost"} if started.tool == _REBUILT else {}
+    damage.update(_find_unreadable_runs(verdict))
     for run in reported:
         if run.run not in damage and _is_cut_short(runs.get(run.run), run):
             damage[run.run] = f"a run of {run.scenario} has lost a part of its journal or of the invocation's log"
@@ -59,9 +124,21 @@ def _is_cut_short(found: Verdict | None, reported: Verdict) -> bool:
     return found.journal_digest != reported.journal_digest and (has_lost_end or has_lost_failure)
 
 
-def _read_reported_runs(out: Path | None, invocation: str) -> tuple[Verdict, ...]:
-    try:
-        reported = out and decode((out / "verdict.json").read_bytes(), InvocationVerdict)
-    except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+def _read_reported_runs(out: Path | None, results: Results) -> Collection[Verdict]:
+    """Return the runs' verdicts from the invocation's file, or else from each run's own."""
+    if out is None:
         return ()
-    return reported.runs if reported and reported.invocation == invocation and not reported.what_if else ()
+    reported = _read_file(out / VERDICT, InvocationVerdict)
+    if reported and reported.invocation == results.started.invocation:
+        return reported.runs
+    own = filter(None, (_read_file(path, Verdict) for path in sorted(out.glob(f"{RUNS}/*/*/{VERDICT}"))))
+    announced = {run.run for run in results.verdict.runs}
+    return [run for run in own if run.run in announced]
+
+
+def _read_file(path: Path, kind: type[_Reported]) -> _Reported | None:
+    try:
+        found = decode(path.read_bytes(), kind)
+    except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
+        return None
+    return None if found.what_if or (isinstance(found, InvocationVerdict) and not is_ulid(found.invocation)) else found

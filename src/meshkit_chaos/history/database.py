@@ -8,6 +8,7 @@ has read stays valid. A write transaction is on disk when it ends.
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import sqlite3
 import threading
@@ -218,7 +219,8 @@ def open_postgres(url: str, *, retry: Retry = NO_RETRY, area: str = "") -> Datab
         where = sa.make_url(url).set(drivername="postgresql+psycopg")
     except (SQLAlchemyError, ValueError) as error:
         raise HistoryProblem("the URL of the history is invalid", hint="for example, postgresql://host/database") from error
-    engine = sa.create_engine(where, isolation_level="READ COMMITTED", use_native_hstore=False)
+    timeout = {} if "connect_timeout" in where.query or os.environ.get("PGCONNECT_TIMEOUT") else {"connect_timeout": 30}
+    engine = sa.create_engine(where, connect_args=timeout, isolation_level="READ COMMITTED", use_native_hstore=False)
     replace_dead_connections(engine, SystemClock())
     shown = where.difference_update_query(["password", "sslpassword"])
     name = shown.render_as_string(hide_password=True).replace("+psycopg", "", 1)

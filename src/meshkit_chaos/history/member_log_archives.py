@@ -21,11 +21,10 @@ import msgspec
 from msgspec import Struct
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.evidence_archives import BundleName, build_tar, decompress_limited, parse_bundle_name, read_tar_files
 from meshkit_chaos.history.evidence_file_classification import Evidence
 from meshkit_chaos.history.file_store import FileStore
-from meshkit_chaos.history.index_locks_and_writes import bundle_of
+from meshkit_chaos.history.index_reader import ConnectionSource, IndexReader
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
 
@@ -209,11 +208,9 @@ def _is_log_path(name: str) -> bool:
     return len(name) <= _MAX_NAME_LENGTH and _NAME.fullmatch(name) is not None
 
 
-def fetch_log_archive(database: Database, store: FileStore, invocation: str) -> tuple[str, bytes] | None:
+def fetch_log_archive(database: ConnectionSource, store: FileStore, invocation: str) -> tuple[str, bytes] | None:
     """Return the name and packed bytes of an invocation's log archive, or None if there is none."""
-    with database.reading() as connection:
-        bundle = bundle_of(connection, invocation)
-    if bundle is None:
+    if (bundle := IndexReader(database).bundle_of(invocation)) is None:
         return None
     name = log_archive_name(bundle)
     try:
@@ -223,7 +220,7 @@ def fetch_log_archive(database: Database, store: FileStore, invocation: str) -> 
     return name, data
 
 
-def read_logs(database: Database, store: FileStore, invocation: str) -> LogArchive | None:
+def read_logs(database: ConnectionSource, store: FileStore, invocation: str) -> LogArchive | None:
     """Return an invocation's member logs, or None if none are stored. Raises HistoryProblem if they were altered."""
     found = fetch_log_archive(database, store, invocation)
     return unpack_logs(*found) if found is not None else None

@@ -14,13 +14,13 @@ from typing import Final, Literal
 
 from sqlalchemy.engine import Connection
 
-from meshkit_chaos.campaign.invocation_event_log import InvocationStarted, read_invocation_log
+from meshkit_chaos.campaign.invocation_event_log import InvocationStarted
 from meshkit_chaos.clock import Clock, ulid
-from meshkit_chaos.errors import JournalDamaged, UsageError
+from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history.bundle_evaluation import DocumentRenderer, EvaluatedBundle, evaluate_evidence, no_documents
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.evidence_archives import collect_evidence, month_of, pack_bundle
+from meshkit_chaos.history.evidence_archives import month_of, pack_bundle
 from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG, Evidence, digest
 from meshkit_chaos.history.file_store import Store, blob_name, blob_path, read_files, require_content
 from meshkit_chaos.history.index_reader import IndexReader
@@ -30,6 +30,7 @@ from meshkit_chaos.history.notification_delivery_files import encode_delivery, l
 from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA
 from meshkit_chaos.history.run_invalidations import Mark, encode_mark, read_mark
 from meshkit_chaos.history.stored_files import StoredFiles, find_damage, store_intact
+from meshkit_chaos.json_codec import decode
 
 ImportStatus = Literal["new", "grew", "known", "older"]
 
@@ -75,20 +76,19 @@ class History(IndexReader):
 
         Importing twice has no effect. Raises JournalDamaged without an invocation, and HistoryProblem for a leaked secret.
         """
-        evidence = collect_evidence(out)
-        if INVOCATION_LOG not in evidence:
-            raise JournalDamaged(f"{out} contains no {INVOCATION_LOG}", hint="pass the directory that you used as --out")
-        added = self.database.retry(self._find_stored_copy, out, evidence)
+        from meshkit_chaos.history.damaged_results import collect_results  # noqa: PLC0415  # readers need no evaluator
+
+        evidence = collect_results(out)
+        added = self.database.retry(self._find_stored_copy, evidence)
         added = added or self.database.retry(self._import, evaluate_evidence(evidence, documents, out=out))
         logs = collect_logs(out, evidence)
         if logs.files and added.status != "older":
             store_intact(self.store, dict([pack_logs(added.bundle, logs)]))
         return added
 
-    def _find_stored_copy(self, out: Path, evidence: Evidence) -> ImportOutcome | None:
+    def _find_stored_copy(self, evidence: Evidence) -> ImportOutcome | None:
         """Recognise results that are stored whole, without the cost of evaluating them."""
-        started = read_invocation_log(out)[0]
-        assert isinstance(started, InvocationStarted)
+        started = decode(evidence[INVOCATION_LOG].partition(b"\n")[0], InvocationStarted)
         if (known := self.invocation(started.invocation)) is None:
             return None
         bundle, _ = pack_bundle(evidence, invocation=started.invocation, wall_ns=known[0].at)

@@ -321,7 +321,7 @@ def _build_failure_message(details: CauseDetails, *, title: str, lead: str, ment
                 ("cluster", cluster_of(result)),
                 ("severity", result.severity),
                 ("owner", ", ".join(list_owners(one.result for one in details.occurrences))),
-                ("first bad", describe_result(onset.first_bad, relative_to=result)),
+                ("first bad", describe_result(onset.first_bad, relative_to=result) + ", or earlier" * (not onset.last_good)),
                 ("last good", describe_last_good(onset, relative_to=result)),
                 ("changed since", format_list(onset.other_changes)),
             )

@@ -145,8 +145,12 @@ def _describe_sighting(item: Item | None, attribute: str) -> str:
 
     ``attribute`` is ``first_bad`` or ``last_good``. Returns "" if that result is unknown.
     """
-    sighting = getattr(item, attribute, None)
-    return f"{format_utc_minute(sighting.at)}, {_format_build_name(sighting.subject)}" if sighting is not None else ""
+    if item is None or (sighting := getattr(item, attribute)) is None:
+        return ""
+    where = f" in {cluster}" if (cluster := sighting.subject.get("cluster")) else ""
+    return f"{format_utc_minute(sighting.at)}, {_format_build_name(sighting.subject)}{where}" + ", or earlier" * (
+        not item.last_good
+    )
 
 
 def _list_reasons(items: Sequence[Item]) -> Iterator[Point]:

@@ -12,6 +12,7 @@ from typing import Final
 from meshkit_chaos.campaign.ci_run_url import artifacts_url
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.message_content import Fact, Link, Point, Section, Tone, Trend
@@ -63,13 +64,14 @@ def abbreviate_commit(commit: str) -> str:
 
 
 def describe_result(result: PastScenario | None, *, relative_to: PastScenario | None = None) -> str:
-    """Return a result's time and commit as text, and its branch if that differs from the branch of ``relative_to``."""
+    """Return a result's time and commit as text, its cluster, and its branch unless ``relative_to`` has the same."""
     if result is None:
         return ""
     commit = abbreviate_commit(commit_of(result))
     branch = result.subject.get("branch", "")
     other = branch and relative_to is not None and branch != relative_to.subject.get("branch")
-    return format_utc_minute(result.at) + (f", {commit}" if commit else "") + (f" (on {branch})" if other else "")
+    where = (f" in {cluster}" if (cluster := cluster_of(result)) else "") + (f" (on {branch})" if other else "")
+    return format_utc_minute(result.at) + (f", {commit}" if commit else "") + where
 
 
 def describe_last_good(onset: FailureOnset, *, relative_to: PastScenario) -> str:

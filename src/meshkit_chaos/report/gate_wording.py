@@ -51,7 +51,8 @@ def format_labels(subject: Mapping[str, str]) -> str:
 
 def format_sighting(sighting: Sighting) -> str:
     """Format the time, build and verdict of a past result, such as a scenario's first failure or last pass."""
-    return f"{format_utc_minute(sighting.at)}, {format_build(sighting.subject)} ({sighting.verdict})"
+    where = f" in {one_line(cluster)}" if (cluster := sighting.subject.get("cluster")) else ""
+    return f"{format_utc_minute(sighting.at)}, {format_build(sighting.subject)} ({sighting.verdict}{where})"
 
 
 def item_details(item: Item) -> tuple[tuple[str, str], ...]:
@@ -63,7 +64,7 @@ def item_details(item: Item) -> tuple[tuple[str, str], ...]:
     if item.rule in RULES:
         lines.append(("rule", f"{item.rule}: {RULES[item.rule]}"))
     if item.first_bad is not None:
-        lines.append(("since", format_sighting(item.first_bad)))
+        lines.append(("since", format_sighting(item.first_bad) + ", or earlier" * (item.last_good is None)))
     if item.code not in PASSING_CODES and item.last_good is not None:
         lines.append(("last good", format_sighting(item.last_good)))
     if item.code not in PASSING_CODES and item.remedy:
