@@ -81,7 +81,7 @@ def create_project(clusters: int, nights: int) -> None:
     for line in ("init -q --bare -b main ../origin.git", "init -q -b main", "remote add origin ../origin.git"):
         git(line)
     tool("init")
-    demo = Path(meshkit_chaos.__file__).with_name("demo/chaos-scenarios.yaml").read_text()
+    demo = (Path(meshkit_chaos.__file__).parent / "demo/chaos-scenarios.yaml").read_text()
     Path("chaos-scenarios.yaml").write_text(demo.partition("  - id: leader-back-in-half-a-second")[0])  # that one must fail
     Path("chaos-scenarios.test.yaml").unlink()
     Path("chaos-gate.yaml").write_text('version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: ["*"]}]\n')
