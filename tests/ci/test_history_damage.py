@@ -214,6 +214,29 @@ def test_failure_that_arrives_damaged_still_blocks(team, slack, pattern, damage)
     assert gate(team, flaky) == 1
 
 
+@pytest.mark.parametrize("lost", [("runs", "verdict.json"), ("invocation.jsonl", "verdict.json")])
+def test_results_without_any_verdict_keep_the_gate_closed(team, lost):
+    """The pass of the second attempt is stored with them, so it does not count as a later one."""
+    flaky, failed, passed = run_flaky_build(team)
+    for name in lost:
+        next(failed.glob(f"*/{name}")).rename(team.folder / name)
+    assert (team.ci("report", str(failed), str(passed)), gate(team, flaky)) == (2, 2)
+
+
+@pytest.mark.parametrize("has_copy", [False, True])
+def test_deleted_record_of_a_pruned_failure_still_blocks(team, has_copy):
+    """The repair restores it from the local history, or else keeps the commit blocked by the marker's name."""
+    shared = team.folder / "shared"
+    _, failed, passed = run_flaky_build(team)
+    assert run(["history", "import", *map(str, (*failed.iterdir(), *passed.iterdir()))]) == 0
+    assert run(["history", "push", str(shared)]) == 0
+    assert run(["history", "prune", str(shared), "--keep=0s", "--keep-failing=0s", "--keep-last=0", "--yes"]) == 0
+    next(file for file in shared.rglob("records/*/*/*") if "-pass." not in file.name).unlink()
+    assert run(["history", "repair", str(shared), *([] if has_copy else ["--history=empty"])]) == 0
+    assert (run(["history", "pull", str(shared), "--history=new"]), run(["history", "verify", "--history=new"])) == (0, 0)
+    assert run(["gate", "check", "--history=new", "--subject=commit=HEAD"]) == (1 if has_copy else 2)
+
+
 def test_conflicting_copies_close_the_gate_until_the_repair(team):
     """Two jobs store different versions of one invocation."""
     commit, results = team.push(), run_night(team, "results")

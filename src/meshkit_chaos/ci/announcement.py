@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import groupby
 from pathlib import Path
@@ -43,6 +43,15 @@ def announce_run(job: TrustedJob, request: RunRequest, *, build: str, environmen
     with open_history(job.history, artifacts=job.artifacts, make=True) as history:
         store_announcement(history.store, announcement, clock)
     job.push()
+
+
+def announce_rejected_results(job: TrustedJob, results: Sequence[Path]) -> None:
+    """Stop the commit's passes from counting if any of these results directories did not enter the history."""
+    with suppress(ChaosError), open_history(job.history, artifacts=job.artifacts) as history:  # the import reported the error
+        if rejected := next((out for out in results if not history.has_results(out)), None):
+            problem = f"the results in {rejected.name} could not be imported"
+            announcement = Announcement(commit=job.context.commit, at=history.clock.wall_ns(), problem=problem)
+            store_announcement(history.store, announcement, history.clock)
 
 
 def _find_tested_project(job: TrustedJob) -> ProjectSettings:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+from meshkit_chaos.ci.announcement import announce_rejected_results
 from meshkit_chaos.ci.bisect_jobs import export_recent_results
 from meshkit_chaos.ci.gate_job import GATE_LOG, decide, matches_by_digest
 from meshkit_chaos.ci.job_page import show_storage_failure
@@ -30,6 +31,7 @@ def store_results(job: TrustedJob, folders: Sequence[Path]) -> list[Path]:
     if results:
         if job.steps.run("history", "import", *results):
             show_storage_failure(job.steps, job.context, job.workspace)
+            announce_rejected_results(job, results)
         job.push()
     else:
         logger.error(f"error: there are no results in {', '.join(map(str, folders))}; see the job that runs the scenarios")

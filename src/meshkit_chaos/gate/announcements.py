@@ -49,7 +49,7 @@ class Announcement(Struct, frozen=True, kw_only=True, omit_defaults=True):
     ci_run: str = ""
     runs: tuple[PlannedRuns, ...] = ()
     problem: str = ""
-    """Why the announcement cannot be read. It then covers every scenario and place."""
+    """Why it is unknown what ran. The announcement then covers every scenario and place."""
 
 
 def store_announcement(store: Store, announcement: Announcement, clock: Clock) -> None:
@@ -71,7 +71,9 @@ class Announcements:
         try:
             names = self._store.names(FOLDER) if self._store is not None and self._commit else ()
         except HistoryAway as error:
-            return [Announcement(commit=self._commit, at=self._now, problem=error.message)]
+            return [
+                Announcement(commit=self._commit, at=self._now, problem=f"the announcements cannot be read: {error.message}")
+            ]
         except ChaosError:  # a gate that may not list the store says so in a note
             return []
         key = commit_key(self._commit)
@@ -93,4 +95,4 @@ class Announcements:
         try:
             return structs.replace(decode(verify_announcement_file(name, self._store.read(name)), Announcement), at=at)
         except (ChaosError, msgspec.MsgspecError, ValueError) as error:
-            return Announcement(commit=self._commit, at=at, problem=str(error))
+            return Announcement(commit=self._commit, at=at, problem=f"an announcement cannot be read: {error}")

@@ -163,7 +163,7 @@ def _check_announced(case: Case, slot: Slot) -> Outcome | None:
         return None
     run = f"the run that was announced at {format_utc_minute(announcement.at)}"
     if announcement.problem:
-        sentence = f"a result may be missing, because an announcement cannot be read: {announcement.problem}"
+        sentence = f"a result may be missing, because {announcement.problem}"
     else:
         sentence = f"{run}{f' ({announcement.ci_run})' * bool(announcement.ci_run)} has not stored its result"
     notes = ("if an announced run is still in progress, wait for it; if its report job failed, run that job again",)

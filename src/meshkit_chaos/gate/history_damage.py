@@ -15,9 +15,10 @@ from meshkit_chaos.history.evidence_file_classification import commit_key
 from meshkit_chaos.history.file_store import Store, read_files
 from meshkit_chaos.history.gate_decision_file_names import decision_names, used_override
 from meshkit_chaos.history.index_reader import IndexReader
+from meshkit_chaos.history.invocation_records import PASSED
 from meshkit_chaos.history.outage_retry import HistoryAway
 from meshkit_chaos.history.pull_status import UNKNOWN_RESULT, read_pull_status
-from meshkit_chaos.history.stored_files import LOST, StoredFiles, find_damage, find_unsound_bundles, parse_lost_marker
+from meshkit_chaos.history.stored_files import StoredFiles, find_damage, find_unsound_bundles
 from meshkit_chaos.history.unindexed_files import unindexed_bundles, unindexed_marks
 
 MAX_UNINDEXED_BUNDLES: Final = 500
@@ -63,7 +64,7 @@ class HistoryCheck:
         if status.failure:
             yield status.failure, "make sure that `meshkit-chaos history pull` works, and try again"
         yield from ((f"the history is damaged: {one.why}", _REPAIR) for one in status.damage if one.commit in ("", *commits))
-        for lost in filter(None, map(parse_lost_marker, sorted(self._store.names(LOST)))):
+        for lost in (one for one in files.lost.values() if one.outcome != PASSED):
             if (lost.commit in commits or not commits) and self._index.bundle_of(lost.invocation) is None:
                 sentence = f"the invocation {lost.invocation} did not pass, and its results are lost"
                 yield sentence, "import its results again, or test and release another commit"
@@ -76,7 +77,7 @@ class HistoryCheck:
         yield from ((f"the history is damaged: {why}", _REPAIR) for _, why in unsound)
         # A decision that used an override counts its renewals, and may be the only record of a revocation.
         checked = [
-            *sorted(files.bundles.intersection(bundles) - files.dropped),
+            *sorted(files.bundles.intersection(bundles).difference(files.dropped)),
             *filter(used_override, decision_names(self._store)),
         ]
         damage = filter(None, (find_damage(*file) for file in read_files(self._store, checked)))

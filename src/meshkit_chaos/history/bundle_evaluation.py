@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from meshkit_chaos.campaign.invocation_event_log import read_invocation_log
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.evidence_archives import REPAIR_HINT, is_ulid, pack_bundle, unpack_bundle, write_evidence
@@ -69,7 +70,7 @@ def evaluate_evidence(
         results = read_results(Path(folder))
         require_fault_plugins(results.records)
         _reject_leaked_secrets(results)
-        restored, damage = restore_failures(results, out)
+        restored, damage = restore_failures(results, read_invocation_log(Path(folder)), out)
         invocation, scenarios = to_history_values(restored)
         made = {} if damage else documents(results)  # they would contradict a restored failure
     _validate_results(invocation, scenarios)

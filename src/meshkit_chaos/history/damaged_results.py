@@ -6,7 +6,7 @@ wrote serve as witnesses of its failures.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Final, TypeVar
@@ -17,7 +17,9 @@ from meshkit_chaos.campaign.invocation_event_log import (
     LOG,
     AnnouncedScenario,
     InvocationStarted,
+    Line,
     RunAnnounced,
+    RunEnded,
 )
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.campaign.scenario_loop import RUNS, VERDICT
@@ -83,15 +85,18 @@ def _rebuild_log(reported: InvocationVerdict) -> bytes:
     return b"".join(encode(line) + b"\n" for line in (started, *runs))
 
 
-def restore_failures(results: Results, out: Path | None) -> tuple[Results, str]:
+def restore_failures(results: Results, lines: Sequence[Line], out: Path | None) -> tuple[Results, str]:
     """Return the results with the failures that damage hides, and a description of the damage, or "" if there is none.
 
-    ``out`` is the directory from which the results came.
+    ``lines`` are those of the invocation's log, and ``out`` is the directory from which the results came.
     """
     verdict, started = results.verdict, results.started
     runs, reported = {run.run: run for run in verdict.runs}, _read_reported_runs(out, results)
     damage = {"": f"its {LOG} was lost"} if started.tool == _REBUILT else {}
     damage.update(_find_unreadable_runs(verdict))
+    completed = {(one.scenario, one.number) for one in lines if isinstance(one, RunEnded) and one.outcome == "completed"}
+    cut = (run for run in verdict.runs if run.outcome == "crashed" and (run.scenario, run.repeat) in completed)
+    damage.update((run.run, f"a run of {run.scenario} was completed, but its journal is cut short or missing") for run in cut)
     for run in reported:
         if run.run not in damage and _is_cut_short(runs.get(run.run), run):
             damage[run.run] = f"a run of {run.scenario} has lost a part of its journal or of the invocation's log"

@@ -69,8 +69,8 @@ def pull(
         }
     else:
         lacking = recorded - ours.bundles
-    importer.import_bundles(unknown | (lacking - theirs.dropped - ours.dropped))
-    history.store.add({dropped_marker(name): b"" for name in (recorded - unknown) & theirs.dropped})
+    importer.import_bundles(unknown | lacking.difference(theirs.dropped, ours.dropped))
+    history.store.add({dropped_marker(theirs.dropped[name].name): b"" for name in (recorded - unknown) & theirs.dropped.keys()})
     if logs:
         importer.import_small_files(theirs.names & set(map(log_archive_name, importer.downloaded)))
     write_pull_status(history.store, PullStatus(is_partial=is_partial, damage=tuple(importer.damage)))
@@ -141,9 +141,11 @@ class _Importer:
             except HistoryAway:
                 raise
             except ChaosError as error:
-                self.rejected.append((name, error.message))
+                marker = None if record else self.theirs.dropped.get(name)
+                why = f"{marker.name} is missing or damaged, and its bundle was dropped" if marker else error.message
+                self.rejected.append((name, why))
                 commit = commit_key(record.invocation.subject.get("commit", "")) if record else ""
-                self.damage.append(Damage(error.message if record else f"{UNKNOWN_RESULT}: {error.message}", commit))
+                self.damage.append(Damage(why if record else f"{UNKNOWN_RESULT}: {why}", commit))
             if number % _BATCH_SIZE == 0:
                 logger.info(f"evaluated {number} of {len(bundles)} bundles")
 

@@ -85,7 +85,7 @@ def _list_result_files(ours: StoredFiles, theirs: StoredFiles, bundles: Iterable
             continue
         yield from (name for name in (bundle, log_archive_name(bundle)) if name in ours.names)
         if bundle in ours.dropped and bundle in ours.records and bundle not in theirs.known:
-            yield dropped_marker(bundle)
+            yield dropped_marker(ours.dropped[bundle].name)
 
 
 def _is_shared(name: str) -> bool:

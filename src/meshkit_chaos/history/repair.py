@@ -5,16 +5,17 @@ Giving up never loses a known failure: a record outlives its bundle, and a recor
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.announcement_files import announced_commit_key, emptied_announcement
-from meshkit_chaos.history.evidence_archives import invocation_of, is_bundle
+from meshkit_chaos.history.evidence_archives import invocation_of
 from meshkit_chaos.history.file_store import FileStore, read_files
 from meshkit_chaos.history.git_branch_store import GitBranchStore
-from meshkit_chaos.history.invocation_records import PASSED, encode_record
+from meshkit_chaos.history.invocation_records import PASSED, RecordName, encode_record
 from meshkit_chaos.history.project_registry import AREAS_DIRECTORY, ENTRY_NAME
 from meshkit_chaos.history.pull_status import read_pull_status
 from meshkit_chaos.history.remote_project_area import open_project_area
@@ -63,19 +64,13 @@ def _restore_from_commits(store: FileStore) -> Iterator[Repair]:
     versions: dict[str, list[bytes]] = {}
     for name, data in store.earlier_versions():
         versions.setdefault(name, []).append(data)
-    names, restored = store.names(), dict[str, bytes | None]()
+    restored: dict[str, bytes | None] = {}
     for name, current in read_files(store, sorted(versions)):
-        area, own = _split_area(name)
-        is_dropped = is_bundle(own) and area + dropped_marker(own) in names
-        if find_damage(own, current) and not is_dropped:
+        own = re.sub(rf"^{AREAS_DIRECTORY}/[^/]+/", "", name)
+        if find_damage(own, current):
             restored.update((name, data) for data in reversed(versions[name]) if not find_damage(own, data))
     store.change(restored)
     yield from (Repair(store.where, name, "restored from an earlier commit") for name in restored)
-
-
-def _split_area(name: str) -> tuple[str, str]:
-    parts = name.split("/", 2)
-    return (f"{parts[0]}/{parts[1]}/", parts[2]) if parts[0] == AREAS_DIRECTORY and len(parts) == 3 else ("", name)
 
 
 def _repair_project_list(store: FileStore) -> Iterator[Repair]:
@@ -96,11 +91,13 @@ def _repair_store(store: FileStore, source: FileStore | None, *, may_lack_bundle
     """Repair one project's files, with intact copies from ``source`` if it has any."""
     files = StoredFiles(store, store.names())
     damaged = dict(find_damaged_files(files))
-    missing = set() if may_lack_bundles else files.known - files.bundles - files.dropped
-    found = read_files(source, sorted(source.names() & {*damaged, *missing})) if source else ()
+    missing = set() if may_lack_bundles else set(files.known.difference(files.bundles, files.dropped))
+    offered = StoredFiles(source, source.names()) if source else StoredFiles(store, frozenset())
+    missing |= {one.name for bundle in files.known - files.records.keys() for one in offered.records.get(bundle, ())}
+    found = read_files(offered.store, sorted(offered.names & {*damaged, *missing}))
     restored = {name: data for name, data in found if isinstance(data, bytes) and not find_damage(name, data)}
     store.change(restored)
-    yield from (Repair(store.where, name, f"restored from {source and source.where}") for name in restored)
+    yield from (Repair(store.where, name, f"restored from {offered.store.where}") for name in restored)
     changes, actions = _plan_losses(
         StoredFiles(store, store.names()), damaged.keys() - restored.keys(), may_lack_bundles=may_lack_bundles
     )
@@ -117,22 +114,28 @@ def _plan_losses(
     for name in filter(announced_commit_key, damaged):
         changes[emptied_announcement(name)] = b""
         actions[name] = "emptied; its commit needs a later pass of every required scenario"
-    ranks = {one.bundle: one.rank for one in files.read_records(files.known)}
+    ranks = {one.bundle: (one.rank, one.name) for one in files.read_records(files.known)}
     for bundle in sorted(files.known - ranks.keys()):
         if record := files.load_record(bundle):
-            ranks[bundle], changes[record.name] = record.rank, encode_record(record)
+            ranks[bundle], changes[record.name] = (record.rank, record.name), encode_record(record)
             actions[record.name] = "computed from its bundle"
             continue
-        failed = [one for one in files.records.get(bundle, ()) if one.outcome != PASSED]
-        changes |= {bundle: None, dropped_marker(bundle): None} | {lost_marker(one): b"" for one in failed}
-        actions[bundle] = "its results are lost" + "; they did not pass, so the gate stays closed for their commit" * bool(
-            failed
+        names = [*files.records.get(bundle, ()), *filter(None, [files.dropped.get(bundle)])]
+        changes |= (
+            {bundle: None} | {dropped_marker(one.name): None for one in names} | {lost_marker(one.name): b"" for one in names}
         )
+        actions[bundle] = f"its record cannot be restored; {_describe_loss(names)}"
     best = {invocation_of(bundle): bundle for bundle in sorted(ranks, key=ranks.__getitem__)}
     unsound = dict(find_unsound_bundles(files, best.values(), may_be_missing=may_lack_bundles))
-    missing = set() if may_lack_bundles else ranks.keys() - files.bundles - files.dropped
+    missing = set() if may_lack_bundles else set(ranks).difference(files.bundles, files.dropped)
     for bundle in sorted({*unsound, *missing, *damaged} & ranks.keys()):
         changes.pop(bundle, None)  # what is left of it may still help someone
-        changes[dropped_marker(bundle)] = b""
+        changes[dropped_marker(ranks[bundle][1])] = b""
         actions[bundle] = "marked as dropped, because there is no intact copy; its record stands"
     return changes, actions
+
+
+def _describe_loss(names: Sequence[RecordName]) -> str:
+    if not names:
+        return "it may have been a failure, of an unknown commit, so test your release candidates again"
+    return "it had passed" if all(one.outcome == PASSED for one in names) else "it had not passed, so its commit stays blocked"

@@ -16,7 +16,7 @@ from sqlalchemy.engine import Connection
 
 from meshkit_chaos.campaign.invocation_event_log import InvocationStarted
 from meshkit_chaos.clock import Clock, ulid
-from meshkit_chaos.errors import UsageError
+from meshkit_chaos.errors import JournalDamaged, UsageError
 from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history.bundle_evaluation import DocumentRenderer, EvaluatedBundle, evaluate_evidence, no_documents
 from meshkit_chaos.history.database import Database
@@ -86,18 +86,27 @@ class History(IndexReader):
             store_intact(self.store, dict([pack_logs(added.bundle, logs)]))
         return added
 
+    def has_results(self, out: Path) -> bool:
+        """Return whether the index has any copy of the invocation in a results directory."""
+        from meshkit_chaos.history.damaged_results import collect_results  # noqa: PLC0415  # readers need no evaluator
+
+        try:
+            return self.bundle_of(_read_invocation_id(collect_results(out))) is not None
+        except JournalDamaged:
+            return False
+
     def _find_stored_copy(self, evidence: Evidence) -> ImportOutcome | None:
         """Recognise results that are stored whole, without the cost of evaluating them."""
-        started = decode(evidence[INVOCATION_LOG].partition(b"\n")[0], InvocationStarted)
-        if (known := self.invocation(started.invocation)) is None:
+        name = _read_invocation_id(evidence)
+        if (known := self.invocation(name)) is None:
             return None
-        bundle, _ = pack_bundle(evidence, invocation=started.invocation, wall_ns=known[0].at)
-        record, reports = record_name(bundle, *known), (blob_path(row["digest"]) for row in self.documents(started.invocation))
+        bundle, _ = pack_bundle(evidence, invocation=name, wall_ns=known[0].at)
+        record, reports = record_name(bundle, *known), (blob_path(row["digest"]) for row in self.documents(name))
         files = dict(read_files(self.store, [bundle, record, *reports]))
-        if bundle != self.bundle_of(started.invocation) or any(find_damage(*file) for file in files.items()):
+        if bundle != self.bundle_of(name) or any(find_damage(*file) for file in files.items()):
             return None
         is_whole = not decode_record(record, require_content(files[record])).damage
-        return ImportOutcome(invocation=started.invocation, status="known", bundle=bundle) if is_whole else None
+        return ImportOutcome(invocation=name, status="known", bundle=bundle) if is_whole else None
 
     def _import(self, evaluated: EvaluatedBundle) -> ImportOutcome:
         record, name = evaluated.record, evaluated.invocation.invocation
@@ -195,6 +204,10 @@ class History(IndexReader):
         stored = self.store.names() if files and keys is None else frozenset()
         self.store.add({name: data for name, data in files.items() if name not in stored})
         return frozenset(files)
+
+
+def _read_invocation_id(evidence: Evidence) -> str:
+    return decode(evidence[INVOCATION_LOG].partition(b"\n")[0], InvocationStarted).invocation
 
 
 def index_record(connection: Connection, record: InvocationRecord, documents: Mapping[str, bytes] | None = None) -> None:

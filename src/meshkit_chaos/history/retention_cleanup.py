@@ -75,7 +75,7 @@ def drop_files(files: StoredFiles, records: Collection[InvocationRecord], others
     """
     store_intact(files.store, {one.name: encode_record(one) for one in records})
     gone = {*others, *(name for one in records for name in (one.bundle, log_archive_name(one.bundle)) if name in files.names)}
-    files.store.change({dropped_marker(one.bundle): b"" for one in records} | dict.fromkeys(gone))
+    files.store.change({dropped_marker(one.name): b"" for one in records} | dict.fromkeys(gone))
     return len(gone)
 
 

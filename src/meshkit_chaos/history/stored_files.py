@@ -24,28 +24,35 @@ _DROPPED: Final = "dropped"
 LOST: Final = "lost"
 
 
-def dropped_marker(bundle: str) -> str:
-    """Return the name of the empty file that shows that a bundle was given up, so that its record stands alone."""
-    return _DROPPED + bundle.removeprefix("runs").removesuffix(".tar.gz")
+def dropped_marker(record: str) -> str:
+    """Return the name of the empty file that shows that a record's bundle was given up, so that the record stands alone.
+
+    Markers repeat the name of their record, so that its commit and outcome are still known if the record is deleted.
+    """
+    return _DROPPED + record.removeprefix(invocation_records.FOLDER)
 
 
-def lost_marker(record: RecordName) -> str:
-    """Return the name of the empty file that keeps the name of a record which a repair could not restore."""
-    return LOST + record.name.removeprefix(invocation_records.FOLDER)
+def lost_marker(record: str) -> str:
+    """Return the name of the empty file that stands for a record which a repair could not restore."""
+    return LOST + record.removeprefix(invocation_records.FOLDER)
 
 
 def parse_lost_marker(name: str) -> RecordName | None:
-    return parse_record_name(invocation_records.FOLDER + name.removeprefix(LOST)) if name.startswith(LOST) else None
+    return _parse_marker(LOST, name)
+
+
+def _parse_marker(folder: str, name: str) -> RecordName | None:
+    return parse_record_name(invocation_records.FOLDER + name.removeprefix(folder)) if name.startswith(folder) else None
 
 
 class StoredFiles:
-    """The names of a store's ``bundles``, of the ``dropped`` ones, and of each bundle's ``records``."""
+    """The names of a store's ``bundles``, and by bundle its ``records`` and its markers in ``dropped`` and ``lost``."""
 
     def __init__(self, store: FileStore, names: frozenset[str]) -> None:
         self.store, self.names = store, names
         self.bundles = frozenset(filter(is_bundle, names))
-        marked = (f"runs{name.removeprefix(_DROPPED)}.tar.gz" for name in names if name.startswith(_DROPPED))
-        self.dropped = frozenset(filter(is_bundle, marked))
+        self.dropped = {one.bundle: one for name in names if (one := _parse_marker(_DROPPED, name))}
+        self.lost = {one.bundle: one for name in names if (one := _parse_marker(LOST, name))}
         self.records: dict[str, list[RecordName]] = {}
         for record in filter(None, map(parse_record_name, names)):
             self.records.setdefault(record.bundle, []).append(record)
@@ -55,7 +62,7 @@ class StoredFiles:
     @classmethod
     def list_results(cls, store: Store, month: str = "") -> StoredFiles:
         """List only the bundles and records of a store, or those of one month, as in ``2026/11``."""
-        folders = (f"{folder}/{month}".rstrip("/") for folder in ("runs", invocation_records.FOLDER, _DROPPED))
+        folders = (f"{folder}/{month}".rstrip("/") for folder in ("runs", invocation_records.FOLDER, _DROPPED, LOST))
         return cls(store, frozenset[str]().union(*map(store.names, folders)))
 
     def read_records(self, bundles: Iterable[str]) -> Iterator[InvocationRecord]:
@@ -102,7 +109,7 @@ class StoredFiles:
 
 def find_damaged_files(files: StoredFiles) -> Iterator[tuple[str, str]]:
     """Yield each file that does not match its name, with the reason. Dropped bundles are not read."""
-    for name, data in read_files(files.store, sorted(files.names - files.dropped)):
+    for name, data in read_files(files.store, sorted(files.names.difference(files.dropped))):
         if damage := find_damage(name, data):
             yield name, damage
 
@@ -112,7 +119,8 @@ def find_unsound_bundles(
 ) -> Iterator[tuple[str, str]]:
     """Yield the bundles that are missing, that arrived damaged, or that contradict one of the ``counted`` ones."""
     best = {invocation_of(name): name for name in counted}
-    relevant = [name for name in sorted(files.known.union(best.values()) - files.dropped) if invocation_of(name) in best]
+    expected = files.known.union(set(best.values()).difference(files.lost)).difference(files.dropped)
+    relevant = [name for name in sorted(expected) if invocation_of(name) in best]
     damage = {one.bundle: one.damage for one in files.read_records(relevant)}
     for name in relevant:
         if name != best[invocation_of(name)]:

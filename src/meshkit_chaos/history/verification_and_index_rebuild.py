@@ -91,7 +91,7 @@ def _compare_bundle(history: History, files: StoredFiles, bundle: str, verdict_f
     except ChaosError as error:
         return IndexDifference(error.message)
     if reference is None:
-        return IndexDifference("neither the bundle nor its record exists")
+        return None if bundle in files.lost else IndexDifference("neither the bundle nor its record exists")
     if (indexed := history.invocation(invocation_of(bundle))) is None:
         return None
     original, evaluated = _read_stored_verdict(history, verdict_file), (reference.invocation, reference.scenarios)
