@@ -202,6 +202,7 @@ def test_broken_scenario_at_the_fork_point_has_a_remedy(tmp_path, monkeypatch):
     assert "unless the policy lists it in `branches`" in str(gate_decision()["items"])
     git("checkout", "-q", "main")
     Path("chaos-gate.yaml").write_text(Path("chaos-gate.yaml").read_text() + "branches: [main, release/1.0]\n")
+    write_scenarios("a")
     commit_and_push()
     assert gate_decision(build)["open"]
 

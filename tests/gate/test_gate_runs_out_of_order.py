@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import re
-from itertools import takewhile
 from pathlib import Path
 
 import pytest
 from gate_repository import git
+from history_builder import crash_results
 from in_process_cli import command
 from life_model import FAST, MESH, SLOW
 from real_repository import commit_and_push, gate_decision, imported_run, start_repository
@@ -109,11 +109,7 @@ def test_an_interrupted_rerun_does_not_hide_a_failure(tmp_path, monkeypatch, his
     """It does not confirm a pass either."""
     old, new = record(tmp_path, monkeypatch, history, (0, 1))
     command("run", "--out=results/rerun", f"--subject=commit={new}", "--subject=branch=main")
-    (journal,) = Path("results/rerun").glob("runs/a/*/journal.jsonl")
-    lines = journal.read_text().splitlines(keepends=True)
-    journal.write_text("".join(takewhile(lambda line: "effect.observed" not in line, lines)))
-    for verdict in Path("results/rerun").rglob("verdict.json"):  # a killed runner writes none
-        verdict.unlink()
+    crash_results(Path("results/rerun"), before="effect.observed")
     assert command("history", "import", "results/rerun").code == 0
     assert f"became {shown}" in command("history", "compare", f"commit={old}", f"commit={new}").out
     assert ("a newer run of this commit has no verdict" in export_pages()[1]) == (shown == "fail")

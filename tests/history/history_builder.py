@@ -12,6 +12,7 @@ import re
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from itertools import takewhile
 from pathlib import Path
 
 import sqlalchemy as sa
@@ -94,6 +95,16 @@ def simulate_crash(evidence: Mapping[str, bytes], *, lines: int = -3, torn: byte
         JOURNAL: b"".join(whole[:lines]) + torn,
         LOG: evidence[LOG].splitlines(keepends=True)[0] + _announcement_lines(evidence),
     }
+
+
+def crash_results(out: Path, *, before: str) -> None:
+    """Leave the results of one run as a command does that is killed just before a journal event."""
+    for file, event in ((next(out.rglob("journal.jsonl")), before), (out / LOG, "run.ended")):
+        file.write_text(
+            "".join(takewhile(lambda line, event=event: event not in line, file.read_text().splitlines(keepends=True)))
+        )
+    for verdict in out.rglob("verdict.json"):
+        verdict.unlink()
 
 
 def _announcement_lines(evidence: Mapping[str, bytes]) -> bytes:

@@ -4,6 +4,7 @@ import shlex
 from pathlib import Path
 
 import pytest
+from history_builder import crash_results
 from in_process_cli import command
 from life_model import ROUTES
 from real_repository import start_repository
@@ -15,11 +16,6 @@ def test_the_command_names_the_results_directory(tmp_path, monkeypatch, out):
     start_repository(tmp_path, monkeypatch)
     Path("chaos-notify.yaml").write_text(ROUTES % "mesh")
     assert command("run", "--out", out, "--subject", "branch=main").code == 0
-    (journal,) = Path(out).rglob("journal.jsonl")
-    lines = journal.read_text().splitlines(keepends=True)
-    injected = next(number for number, line in enumerate(lines) if "fault.injected" in line)
-    journal.write_text("".join(lines[: injected + 1]))
-    for verdict in Path(out).rglob("verdict.json"):  # a killed runner writes none
-        verdict.unlink()
+    crash_results(Path(out), before="effect.observed")
     assert command("history", "import", out).code == 0
     assert shlex.join(["meshkit-chaos", "recover", out]) in command("notify", "preview", out).out
