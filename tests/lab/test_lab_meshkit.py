@@ -62,7 +62,9 @@ def run_until_decided(corner: Sandbox, scenario: str, *more: str) -> dict[str, A
     findings: dict[str, Any] = {}
     for attempt in range(_ATTEMPTS):
         out, file = corner.folder / f"results-{attempt}", corner.folder / "chaos" / FILE_OF[scenario]
-        words = ("run", scenario, "--file", str(file), "--out", str(out), "--seed", "3", "--spread", "0s")
+        # Without an offset, a fault begins and ends just at a sample, which can hide the same part of it in every attempt.
+        timing = ("--spread", "1s", "--offset", f"{100 // attempt}ms") if attempt else ("--spread", "0s")
+        words = ("run", scenario, "--file", str(file), "--out", str(out), "--seed", "3", *timing)
         _, _, stderr = corner.command(*words, *more, within=_WITHIN_S)
         run = json.loads((out / "verdict.json").read_bytes())["runs"][-1]
         assert run["environment"] == "clean", stderr
