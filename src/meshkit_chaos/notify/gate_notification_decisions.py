@@ -223,7 +223,7 @@ def _blocking_causes(decision: Decision) -> tuple[Cause, ...]:
     """Convert the reasons for which the release gate blocks a build to failure signatures (causes).
 
     Signatures contain no measured values, so a reason that was already reported is recognised. A reason without a scenario or
-    requirement, such as a damaged file, has only its sentence to tell it from the others.
+    requirement, such as a damaged file, is identified only by its sentence.
     """
     return tuple(
         sorted(
