@@ -440,8 +440,6 @@ Any command can also exit with 4 or 5.
 | `history …` | the command succeeded | 2 if data was rejected, lost or altered, or another holder has the lease |
 | `pipelines check` | no pipeline can hide a failure | 1 if one can; 2 if no file calls `meshkit-chaos` |
 | `pipelines publish` | every scenario passed | 1, 2, 3 as above |
-| `pipelines approver` | a second person approved | 2 if there is no approval, or it was rejected |
-| `pipelines approval-id` | exactly one approval was requested | 2 if there are none or several |
 | `init`, `new`, `pipelines init` | the files were written | 4 if a file is in the way or an input is invalid; none is written |
 | `test` | every test passed (with `--strict`, each key objective must also fail in some test) | 1 otherwise |
 | `ci …` | every step succeeded | the most urgent code of its steps, in the order 3, 5, 4, 1, 2 |

@@ -125,10 +125,10 @@ def test_shrink_keeps_an_explicit_injection_offset(tmp_path: Path) -> None:
     file = write_scenario_files(tmp_path, SCENARIO, environment=LEASED)
     arguments = ("leader-killed", "--file", file, "--spread", "10s", "--seed", 7, "--format", "json")
     assert command("run", *arguments, "--out", tmp_path / "drawn").code == 0
-    assert command("run", *arguments, "--moment", "4500ms", "--out", tmp_path / "chosen").code == 1
+    assert command("run", *arguments, "--offset", "4500ms", "--out", tmp_path / "chosen").code == 1
     run = tmp_path / "chosen" / "runs" / "leader-killed" / "001"
     smaller = command("shrink", run, "--env", tmp_path / "lab.yaml", "--out", tmp_path / "smaller", "--runs", 4, "--confirm", 2)
-    assert "--seed 7 --moment 4500ms" in smaller.out, smaller.err
+    assert "--seed 7 --offset 4500ms" in smaller.out, smaller.err
 
 
 def test_search_runs_are_not_compared_with_other_runs(tmp_path: Path) -> None:

@@ -54,7 +54,7 @@ def test_each_environment_needs_a_strict_pass_under_any_name(team, gate, change)
         team.git("mv", "big.yaml", "large.yaml")
         team.edit("chaos-project.yaml", "big.yaml", "large.yaml")
     else:
-        record(f"{MANUAL} --env=big.yaml {'--moment=0s' if change == 'fixed-offset' else ''}")
+        record(f"{MANUAL} --env=big.yaml {'--offset=0s' if change == 'fixed-offset' else ''}")
         team.edit("chaos-scenarios.yaml", "hold: 6s", "hold: 8s" if change == "harder" else "hold: 6s")
     team.push()
     team.git("checkout", "--quiet", build)

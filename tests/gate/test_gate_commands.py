@@ -172,7 +172,7 @@ def test_backtest_counts_the_runs_that_would_have_been_blocked() -> None:
     assert ended.out.startswith(
         "would have blocked 1 of 3 invocations: 1 because of a failure or a regression, 0 because of missing results\n"
     )
-    assert command("gate", "backtest", "--last", "1h", "--format", "json").data["replayed"] == 3
+    assert command("gate", "backtest", "--since", "1h", "--format", "json").data["replayed"] == 3
 
 
 def test_self_test_passes_only_for_a_policy_that_can_open(repository: Path) -> None:
@@ -247,12 +247,12 @@ def test_override_approved_in_the_pipeline_run_counts(repository: Path) -> None:
     run_and_import("one", TOO_STRICT)
     commit_all("what is reviewed")
     git("checkout", "-q", "--detach")
-    for more, code in (((), 1), (("--environment", "approval 7"), 0)):
+    for more, code in (((), 1), (("--approval-record", "approval 7"), 0)):
         create_override("--id", f"with-{code}", *more)
         commit_all("approved in this run")
         assert run_gate_check("--overrides-ref", "HEAD").code == code
         git("reset", "-q", "--hard", "main")
-    create_override("--environment", "approval 7")
+    create_override("--approval-record", "approval 7")
     (repository / "code").write_text("not reviewed", encoding="utf-8")
     commit_all("more than that")
     assert run_gate_check("--overrides-ref", "HEAD").code == 1

@@ -33,7 +33,16 @@ def release_with_one_run_override(*more):
     """Release as the generated pipeline does, with an override that is committed on top of main and never pushed."""
     commit = commit_and_push()
     imported_run()
-    accept = ("--within", "9s", "--subject", f"commit={commit}", "--environment", "chaos-override", *APPROVAL_OPTIONS, *more)
+    accept = (
+        "--within",
+        "9s",
+        "--subject",
+        f"commit={commit}",
+        "--approval-record",
+        "chaos-override",
+        *APPROVAL_OPTIONS,
+        *more,
+    )
     assert command("gate", "override", "a", "converge-one-leader", *accept).code == 0
     git("add", "chaos-overrides.yaml")
     git("commit", "-qm", "approved in this run")

@@ -55,11 +55,11 @@ def test_runs_from_before_main_became_stricter_are_not_counted(tmp_path, monkeyp
 
 @pytest.mark.parametrize("refs", [("--policy-ref", "origin/main"), ()], ids=["policy from git", "policy from the checkout"])
 def test_fixed_offset_does_not_satisfy_an_injection_window(tmp_path, monkeypatch, refs, golden):
-    """A run with ``--moment`` does not count for a scenario with ``spread``, but a normal run does."""
+    """A run with ``--offset`` does not count for a scenario with ``spread``, but a normal run does."""
     start_repository(tmp_path, monkeypatch)
     write_scenarios("a", more=SPREAD)
     commit_and_push()
-    imported_run("--moment", "2s")
+    imported_run("--offset", "2s")
     (item,) = gate_decision(refs=refs)["items"]
     assert item["code"] == "no-objective"
     assert item["eased"] == golden

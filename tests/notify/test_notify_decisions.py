@@ -37,7 +37,7 @@ def test_repro_command_includes_the_injection_offset() -> None:
     night = make_past_scenario(FAILS, invocation="N", at=START, subject={})
     with_offset = structs.replace(night, runs=tuple(structs.replace(run, moment=6180 * 10**6) for run in night.runs))
     cause = Cause(kind="missed", environment_class="lab-1", scenario="leader-killed", objective="converge")
-    assert build_repro_command(with_offset, cause) == "meshkit-chaos run leader-killed --seed 4711 --moment 6180ms"
+    assert build_repro_command(with_offset, cause) == "meshkit-chaos run leader-killed --seed 4711 --offset 6180ms"
 
 
 def test_first_failure_is_reported_at_once_with_details(golden) -> None:

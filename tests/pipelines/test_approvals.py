@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import json
-from pathlib import Path
 
 import pytest
 from fake_approvals_api import APPROVAL_ID, STAGE_ID, azure_approval, make_azure_timeline
 
-from meshkit_chaos.cli.app import run
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.pipelines.deployment_approver_lookup import azure_approver, find_approval_id, github_approver
 
@@ -67,26 +65,17 @@ def test_malformed_github_response_is_rejected(data: bytes) -> None:
         github_approver(data, environment="chaos-override", authors=("kim",))
 
 
-def test_neither_requester_nor_rerunner_can_approve(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_neither_requester_nor_rerunner_can_approve() -> None:
     """Both the person who requested the run and the person who reran it count as authors."""
-    file = tmp_path / "approvals.json"
-    words = ["pipelines", "approver", str(file), "--environment", "chaos-override", "--author", "kim", "--author", "lee"]
-    for people, code in ((("kim",), 2), (("lee",), 2), (("kim", "mia", "lee"), 0)):
-        file.write_text(json.dumps([make_github_approval(login) for login in people]))
-        assert run(words) == code
-    assert capsys.readouterr().out == "mia\n"
 
+    def approver_among(*people: str) -> str:
+        approvals = json.dumps([make_github_approval(login) for login in people]).encode()
+        return github_approver(approvals, environment="chaos-override", authors=("kim", "lee"))
 
-def test_the_command_prints_the_login_only(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The command prints only the login, for use in scripts, and prints nothing if there is no approver."""
-    file = tmp_path / "approvals.json"
-    words = ["pipelines", "approver", str(file), "--environment", "chaos-override", "--author", "kim"]
-    file.write_text(json.dumps([make_github_approval("lee")]))
-    assert run(words) == 0
-    assert capsys.readouterr().out == "lee\n"
-    file.write_text("[]")
-    assert run(words) == 2
-    assert capsys.readouterr().out == ""
+    for author in ("kim", "lee"):
+        with pytest.raises(CannotRun):
+            approver_among(author)
+    assert approver_among("kim", "mia", "lee") == "mia"
 
 
 AUTHOR_IDENTITIES = ("kim@example.org", "id-of-kim")
@@ -194,46 +183,3 @@ def test_malformed_timeline_is_rejected(data: bytes) -> None:
     """Invalid JSON, another stage's timeline, a malformed id and a cycle of parents are all rejected."""
     with pytest.raises(UsageError, match="timeline"):
         find_approval_id(data, stage="__default")
-
-
-def test_azure_commands_print_only_the_value(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The commands print only an id or an address, for use in scripts, and print nothing if there is none."""
-    file = tmp_path / "answer.json"
-    file.write_text(json.dumps(make_azure_timeline(APPROVAL_ID)))
-    assert run(["pipelines", "approval-id", str(file), "--stage", "__default"]) == 0
-    assert capsys.readouterr().out == f"{APPROVAL_ID}\n"
-    words = [
-        "pipelines",
-        "approver",
-        str(file),
-        "--from",
-        "azure",
-        "--author",
-        AUTHOR_IDENTITIES[0],
-        "--author",
-        AUTHOR_IDENTITIES[1],
-    ]
-    for approval, code, expected in [
-        (azure_approval(("approved", "lee")), 0, "lee@example.org\n"),
-        (azure_approval(("approved", "kim")), 2, ""),
-        (None, 4, ""),
-    ]:
-        file.write_text(json.dumps({"value": [approval]}))
-        assert run(words) == code
-        assert capsys.readouterr().out == expected
-
-
-@pytest.mark.parametrize(
-    "words",
-    [
-        ("--author", "kim"),
-        ("--author", "", "--environment", "chaos-override"),
-        ("--from", "azure", "--author", "kim", "--environment", "chaos-override"),
-        ("--from", "azure"),
-    ],
-)
-def test_options_of_other_platform_are_rejected(tmp_path: Path, words: tuple[str, ...]) -> None:
-    """GitHub needs --environment because its response covers several. Azure's covers one approval and rejects the option."""
-    file = tmp_path / "approvals.json"
-    file.write_text(json.dumps([make_github_approval("lee")]))
-    assert run(["pipelines", "approver", str(file), *words]) == 4

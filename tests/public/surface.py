@@ -10,7 +10,7 @@ import click
 
 from meshkit_chaos.cli.app import cli
 
-MODULES = ("conformance", "faults", "slo", "environments.protocol", "deliver.signing")
+MODULES = ("conformance", "faults", "slo", "environments.protocol", "notify.signing")
 DOCUMENTS = ("scenarios", "environment", "tests", "gate", "overrides", "notify", "verdict", "decision")
 
 
@@ -68,4 +68,4 @@ def iter_public_surface():
 
 
 if __name__ == "__main__":
-    sys.stdout.write("\n".join(iter_public_surface()))
+    sys.stdout.write("".join(f"{name}\n" for name in sorted({name.strip() for name in iter_public_surface()})))

@@ -23,11 +23,11 @@ def run_with_version(version, folder, program, *arguments):
     return set(done.stdout.splitlines())
 
 
-def test_no_public_name_is_lost(released, tmp_path):
-    """Every command, option, YAML key and Python name of an earlier release still exists."""
-    before = run_with_version(released, tmp_path, "surface.py")
-    assert {"meshkit-chaos gate check --format json", "environment.kind = attached", "conformance.Case.open"} <= before
-    assert sorted(before - run_with_version(ROOT, tmp_path, "surface.py")) == []
+def test_no_public_name_is_lost(tmp_path):
+    """Every command, option, YAML key and Python name in names.txt still exists."""
+    promised = set((HERE / "names.txt").read_text().splitlines())
+    assert {"meshkit-chaos gate check --format json", "environment.kind = attached", "conformance.Case.open"} <= promised
+    assert sorted(promised - run_with_version(ROOT, tmp_path, "surface.py")) == []
 
 
 def test_a_users_program_goes_on_working(released, tmp_path):

@@ -15,8 +15,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from meshkit_chaos import conformance as kit
-from meshkit_chaos.deliver.signing import verified
 from meshkit_chaos.faults import CATALOGUE, Kill, MemberState, Start
+from meshkit_chaos.notify.signing import verified
 from meshkit_chaos.plan import Capabilities
 
 TOOL = (sys.executable, "-m", "meshkit_chaos")

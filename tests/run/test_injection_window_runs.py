@@ -117,7 +117,7 @@ def test_plan_and_console_show_the_injection_offset(tmp_path: Path, golden, monk
     assert (run["moment"], run["spread"]) == (1_236_000_000, 2 * SECOND)
 
 
-@pytest.mark.parametrize(("more", "told"), [((), True), (("--spread", "2s"), False), (("--moment", "1s"), False)])
+@pytest.mark.parametrize(("more", "told"), [((), True), (("--spread", "2s"), False), (("--offset", "1s"), False)])
 def test_repeats_at_the_same_offset_print_a_warning(tmp_path: Path, more: tuple[str, ...], told: bool) -> None:
     """``--repeat`` alone injects at one offset every time, which is pointed out unless the user set a window or an offset."""
     file = write_scenario_files(tmp_path)
@@ -129,4 +129,4 @@ def test_repeats_at_the_same_offset_print_a_warning(tmp_path: Path, more: tuple[
 def test_repro_command_includes_the_injection_offset(tmp_path: Path) -> None:
     """The command cannot rely on the scenario file, because the window may have come from the command line."""
     repro = format_repro_command("chaos-scenarios.yaml", run_virtual(tmp_path / "run", SPREAD, seed=1).verdict)
-    assert repro == "meshkit-chaos run leader-killed --file chaos-scenarios.yaml --seed 1 --moment 6180ms"
+    assert repro == "meshkit-chaos run leader-killed --file chaos-scenarios.yaml --seed 1 --offset 6180ms"

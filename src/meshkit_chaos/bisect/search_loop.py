@@ -134,7 +134,7 @@ class Bisection:
         return {commit: build for commit, build in self.runner.builds.known.items() if commit in self.history.position}
 
     def _apply_limit(self, trial: CommitTrial) -> CommitTrial:
-        """Return the result of a commit's run, evaluated against the user's ``--limit`` on times if there is one."""
+        """Return the result of a commit's run, evaluated against the user's ``--slower-than`` on times if there is one."""
         return trial if self.limit is None else with_limit(trial, self.limit.ns)
 
     def _build_search(self) -> CulpritSearch:
@@ -175,8 +175,8 @@ class Bisection:
         )
         older = self.history.parent_outside_range(after) if state.outcome == "found" else ""
         words = ["meshkit-chaos", "compare", older[:10] or commits[before[0]].short, commits[after].short, self.scenario.id]
-        words += ["--seed", str(state.aim.seed), "--moment", str(Duration(state.aim.moment))]
-        words += ["--documents-of", commits[-1].short] if documents_changed else []
+        words += ["--seed", str(state.aim.seed), "--offset", str(Duration(state.aim.moment))]
+        words += ["--files-from", commits[-1].short] if documents_changed else []
         bad = commits[self.history.bad]
         words += ["--release-of", bad.short] if self.runner.find_release([self.scenario], bad) else []
         failing = commits[before[0] if self.history.seeks_fix else after]

@@ -207,7 +207,7 @@ def _build_search_settings(scenario: Scenario, options: BisectOptions, failure: 
         )
     if options.limit is not None and options.objective is None and len(objective_ids) > 1:
         raise UsageError(
-            "--limit (--slower-than) applies to one objective, but the scenario has several",
+            "--slower-than applies to one objective, but the scenario has several",
             hint=f"choose one with --objective: {', '.join(objective_ids)}",
         )
     spread = Duration(options.spread.ns or scenario.spread.ns or (failure.window if failure else 0))

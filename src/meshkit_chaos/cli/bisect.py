@@ -65,7 +65,6 @@ _EXIT_UNFINISHED: Final = 2
     "--objective", metavar="NAME", help="Count only failures of this objective.  [default: the objective that failed]"
 )
 @click.option(
-    "--limit",
     "--slower-than",
     "limit",
     metavar="DURATION",
@@ -77,7 +76,6 @@ _EXIT_UNFINISHED: Final = 2
     help="The random seed of a failed run, to reproduce it.  [default: from the history]",
 )
 @click.option(
-    "--moment",
     "--offset",
     "moment",
     metavar="DURATION",
@@ -156,9 +154,9 @@ def bisect_command(
         good=good,
         bad=bad,
         objective=objective,
-        limit=None if limit is None else parse_nonnegative_duration(limit, option="--limit"),
+        limit=None if limit is None else parse_nonnegative_duration(limit, option="--slower-than"),
         seed=seed,
-        moment=None if moment is None else parse_nonnegative_duration(moment, option="--moment"),
+        moment=None if moment is None else parse_nonnegative_duration(moment, option="--offset"),
         spread=parse_nonnegative_duration(spread, option="--spread"),
         certainty=_parse_certainty(certainty),
         runs=runs,

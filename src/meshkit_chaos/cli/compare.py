@@ -59,14 +59,12 @@ _EXIT_CODES: Final = {"pass": 0, "fail": 1, "inconclusive": 2}
     help="Delay the first fault by a varying time of up to DURATION. A scenario's own `spread` setting takes precedence.",
 )
 @click.option(
-    "--moment",
     "--offset",
     "moment",
     metavar="DURATION",
     help="In every run, wait exactly DURATION between the baseline phase and the first fault, and use the same random seed.",
 )
 @click.option(
-    "--documents-of",
     "--files-from",
     "documents_of",
     metavar="COMMIT",
@@ -123,7 +121,7 @@ def compare_command(
         runs=runs,
         time_budget=None if lasting is None else parse_nonnegative_duration(lasting, option="--for"),
         seed=choose_seed(seed, None),
-        moment=None if moment is None else parse_nonnegative_duration(moment, option="--moment"),
+        moment=None if moment is None else parse_nonnegative_duration(moment, option="--offset"),
         spread=parse_nonnegative_duration(spread, option="--spread"),
         release_of=repository.commit(release_of) if release_of else None,
     )

@@ -106,7 +106,7 @@ def export_command(folder: Path, history: str, artifacts: str | None, drawn: int
     return 0
 
 
-@dashboard_command.command("serve", epilog="Example: meshkit-chaos dashboard serve --port 8080 --runs chaos-results")
+@dashboard_command.command("serve", epilog="Example: meshkit-chaos dashboard serve --port 8080 --results-dir chaos-results")
 @add_history_options
 @_POLICY
 @POLICY_REF
@@ -138,7 +138,6 @@ def export_command(folder: Path, history: str, artifacts: str | None, drawn: int
     "loopback, are rejected.",
 )
 @click.option(
-    "--runs",
     "--results-dir",
     "runs",
     type=click.Path(path_type=Path, exists=True, file_okay=False),

@@ -171,11 +171,10 @@ def _print_decision(decision: Decision, output_format: str) -> None:
             click.echo(decision_text(decision, colour=should_use_colour()), nl=False)
 
 
-@gate_command.command("backtest", epilog="Example: meshkit-chaos gate backtest --history chaos-history --last 90d")
+@gate_command.command("backtest", epilog="Example: meshkit-chaos gate backtest --history chaos-history --since 90d")
 @POLICY_OPTION
 @HISTORY
 @click.option(
-    "--last",
     "--since",
     "last",
     metavar="DURATION",
@@ -191,7 +190,7 @@ def backtest_command(policy: Path, history: str, last: str | None, form: str) ->
     from meshkit_chaos.report.text_escaping import one_line  # noqa: PLC0415  # start-up time
 
     rules = read_policy(policy, None)
-    since = SystemClock().wall_ns() - parse_duration_option(last, option="--last").ns if last else None
+    since = SystemClock().wall_ns() - parse_duration_option(last, option="--since").ns if last else None
     with open_history(history) as reader:
         found = run_backtest(reader, rules, since=since, history=reader)
     if form == "json":

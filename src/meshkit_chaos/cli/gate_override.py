@@ -62,7 +62,6 @@ from meshkit_chaos.logs import logger
 )
 @click.option("--review", help="The merged pull request that records the approval.")
 @click.option(
-    "--environment",
     "--approval-record",
     "environment",
     help="A reference to the CI deployment approval that authorised the override, such as 'production, run 4711'.",

@@ -73,7 +73,6 @@ def push_command(remote: str, history: str, artifacts: str | None, form: str) ->
 )
 @click.option("--no-logs", is_flag=True, help="Do not pull the members' logs.")
 @click.option(
-    "--documents",
     "--reports",
     "documents",
     is_flag=True,

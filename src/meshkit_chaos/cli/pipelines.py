@@ -1,4 +1,4 @@
-"""The ``pipelines`` commands, which generate and check CI pipelines, publish verdicts and read approvals."""
+"""The ``pipelines`` commands, which generate and check CI pipelines, and publish verdicts."""
 
 from __future__ import annotations
 
@@ -134,53 +134,3 @@ def publish_command(out: Path, to: str) -> int:
     print_ci_commands(format_annotations(results.verdict, platform=to))
     print_ci_commands(PLATFORMS[to].publish_summary(out / "summary.md"))
     return exit_code(results.verdict)
-
-
-@pipelines_command.command(
-    "approver", epilog="Example: meshkit-chaos pipelines approver approvals.json --environment chaos-override --author kim"
-)
-@click.argument("file", type=click.Path(path_type=Path))
-@click.option(
-    "--from",
-    "platform",
-    type=click.Choice(list(PLATFORMS)),
-    default="github",
-    show_default=True,
-    help="The CI platform whose API returned the list of approvals.",
-)
-@click.option(
-    "--environment",
-    "--protected-environment",
-    "environment",
-    default="",
-    help="The name of the GitHub deployment environment that was approved. Required for GitHub, and not allowed for Azure.",
-)
-@click.option(
-    "--author",
-    "authors",
-    multiple=True,
-    required=True,
-    help="The person who requested the approval, who cannot also be the approver. Repeat it for each requester, and on Azure "
-    "for each of their names and ids.",
-)
-def approver_command(file: Path, platform: str, environment: str, authors: tuple[str, ...]) -> int:
-    """Print who approved a protected environment, given GitHub's or Azure's list of approvals for a pipeline run.
-
-    Exits with code 2 if there is no approval, if the request was rejected, or if only the author approved it.
-    """
-    click.echo(PLATFORMS[platform].approver(_read_file(file), environment=environment, authors=authors))
-    return 0
-
-
-@pipelines_command.command("approval-id", epilog="Example: meshkit-chaos pipelines approval-id timeline.json --stage __default")
-@click.argument("file", type=click.Path(path_type=Path))
-@click.option("--stage", required=True, help="The name of the stage, as in $SYSTEM_STAGENAME.")
-def approval_id_command(file: Path, stage: str) -> int:
-    """Read the timeline JSON of an Azure Pipelines run, and print the id of the manual approval that a stage waited for.
-
-    Exits with code 2 unless the stage waited for exactly one approval.
-    """
-    from meshkit_chaos.pipelines.deployment_approver_lookup import find_approval_id  # noqa: PLC0415  # start-up time
-
-    click.echo(find_approval_id(_read_file(file), stage=stage))
-    return 0

@@ -66,7 +66,6 @@ from meshkit_chaos.project.lookup import project_or_defaults
     "own `spread` setting takes precedence.",
 )
 @click.option(
-    "--moment",
     "--offset",
     "moment",
     metavar="DURATION",
@@ -182,7 +181,7 @@ def run_command(
         repeat=repeat,
         retries=retries,
         spread=parse_nonnegative_duration(spread, option="--spread"),
-        moment=None if moment is None else parse_nonnegative_duration(moment, option="--moment"),
+        moment=None if moment is None else parse_nonnegative_duration(moment, option="--offset"),
         control=control,
         subject=parse_pinned_subject(subject),
         deployed=deployed,

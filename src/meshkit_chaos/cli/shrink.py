@@ -43,7 +43,7 @@ FOUND, NOT_SURE, DIRTY = 0, 2, 3
 
 @click.command(
     "shrink",
-    epilog="Example: meshkit-chaos shrink chaos-results/night/runs/leader-killed/001 --out smaller --budget 30m",
+    epilog="Example: meshkit-chaos shrink chaos-results/night/runs/leader-killed/001 --out smaller --for 30m",
 )
 @click.argument("place", metavar="RUN", type=click.Path(path_type=Path))
 @click.option(
@@ -56,7 +56,7 @@ FOUND, NOT_SURE, DIRTY = 0, 2, 3
 @VARS
 @CONTEXT
 @click.option("--runs", "most", type=click.IntRange(min=1), help="The maximum number of runs in the search.")
-@click.option("--budget", "--for", "budget", metavar="DURATION", help="Start no new run after this much time.")
+@click.option("--for", "budget", metavar="DURATION", help="Start no new run after this much time.")
 @click.option(
     "--first",
     type=click.IntRange(1, 1000),
@@ -130,7 +130,7 @@ def shrink_command(
         first=first,
         confirmation_runs=confirm,
         max_runs=most,
-        budget=None if budget is None else parse_duration_option(budget, option="--budget"),
+        budget=None if budget is None else parse_duration_option(budget, option="--for"),
         resume=resume,
     )
     with latch_signals() as signals:
@@ -192,8 +192,8 @@ def _report_result(
 
 
 def _format_moment_option(plan: Plan) -> str:
-    """Return the ``--moment`` argument that repeats a run's delay before its first fault, or "" if the seed determines it."""
-    return f" --moment {plan.moment}" if plan.aimed else ""
+    """Return the ``--offset`` argument that repeats a run's delay before its first fault, or "" if the seed determines it."""
+    return f" --offset {plan.moment}" if plan.aimed else ""
 
 
 def _build_header_comments(result: ShrinkOutcome, failed: FailedRun) -> list[str]:

@@ -136,4 +136,4 @@ def _log_worst_offset(verdict: InvocationVerdict, rerun_args: Sequence[str]) -> 
     moment = Duration(run.moment or 0)
     logger.info(f"\nthe worst injection offset is {format_injection_offset(moment.ns, run.spread or 0)}: {finding.sentence}")
     variables = (f"--var={name}={run.variables[name]}" for name in run.given)
-    logger.info(f"to repeat it: {format_command(['meshkit-chaos', *rerun_args, *variables, '--moment', str(moment)])}")
+    logger.info(f"to repeat it: {format_command(['meshkit-chaos', *rerun_args, *variables, '--offset', str(moment)])}")

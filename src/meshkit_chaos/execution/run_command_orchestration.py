@@ -393,7 +393,7 @@ def _validate_offset(scenarios: Sequence[Scenario], moment: Duration | None) -> 
     for scenario in scenarios:
         if not any(fault_steps(scenario.steps)):
             raise UsageError(
-                f"--moment delays the first fault, but the scenario {scenario.id} has no fault", hint="remove --moment"
+                f"--offset delays the first fault, but the scenario {scenario.id} has no fault", hint="remove --offset"
             )
         if scenario.spread.ns and moment > scenario.spread:
             hint = f"choose an earlier offset, or set `spread: {moment}` in the scenario"

@@ -191,7 +191,7 @@ def format_repro_command(file: str, verdict: Verdict, env_option: str = "") -> s
     argv += ["--env", one_line(env_option)] if env_option else []
     for name in verdict.given:
         argv += ["--var", escape_unprintable(f"{name}={verdict.variables.get(name, '')}")]
-    argv += ["--moment", str(Duration(verdict.moment))] if verdict.moment is not None else []
+    argv += ["--offset", str(Duration(verdict.moment))] if verdict.moment is not None else []
     return format_command(argv)
 
 

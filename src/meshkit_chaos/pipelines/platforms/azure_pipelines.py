@@ -9,8 +9,8 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
 
-from meshkit_chaos.errors import Problem, UsageError
-from meshkit_chaos.pipelines.deployment_approver_lookup import azure_approver, query_azure_approval
+from meshkit_chaos.errors import Problem
+from meshkit_chaos.pipelines.deployment_approver_lookup import query_azure_approval
 from meshkit_chaos.pipelines.job_classification import nested_entries, split_condition
 from meshkit_chaos.pipelines.parsed_workflow_model import (
     Job,
@@ -78,16 +78,6 @@ class Azure(CiPlatform):
     def publish_outputs(self, outputs: Mapping[str, str]) -> str:
         """Return the logging commands that set output variables."""
         return "".join(f"##vso[task.setvariable variable={name};isOutput=true]{value}\n" for name, value in outputs.items())
-
-    def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
-        """Return who, other than the ``authors``, approved a pipeline run, given Azure's list of approvals as JSON.
-
-        Raises UsageError if ``environment`` is given, because Azure's approvals do not name one.
-        """
-        if environment:
-            message = "--environment is not supported for Azure, whose approvals do not name an environment"
-            raise UsageError(message, hint="remove --environment")
-        return azure_approver(approvals, authors=authors)
 
     def secret_name_problem(self, name: str) -> None:
         """Return None, because no secret name is rejected for Azure."""

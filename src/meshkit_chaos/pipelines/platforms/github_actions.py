@@ -9,9 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.errors import Problem, UsageError
+from meshkit_chaos.errors import Problem
 from meshkit_chaos.logs import logger
-from meshkit_chaos.pipelines.deployment_approver_lookup import github_approver, query_github_approval
+from meshkit_chaos.pipelines.deployment_approver_lookup import query_github_approval
 from meshkit_chaos.pipelines.job_classification import targets_enterprise_server
 from meshkit_chaos.pipelines.parsed_workflow_model import (
     Job,
@@ -100,16 +100,6 @@ class GitHub(CiPlatform):
             with Path(path).open("a", encoding="utf-8") as file:
                 file.writelines(f"{name}={value}\n" for name, value in outputs.items())
         return ""
-
-    def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
-        """Return who, other than the ``authors``, approved the deployment environment, given GitHub's approvals as JSON.
-
-        Raises UsageError if ``environment`` is empty.
-        """
-        if not environment:
-            hint = "pass the name of the GitHub deployment environment whose approval should count"
-            raise UsageError("--environment is missing", hint=hint)
-        return github_approver(approvals, environment=environment, authors=authors)
 
     def secret_name_problem(self, name: str) -> str | None:
         """Return a hint if GitHub reserves this secret name, and otherwise None."""

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.errors import Problem, UsageError
+from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.job_classification import GITLAB_GATE_JOB, node_position, runs_command, tool_calls
 from meshkit_chaos.pipelines.parsed_workflow_model import (
     Job,
@@ -79,11 +79,6 @@ class GitLab(CiPlatform):
     def publish_outputs(self, outputs: Mapping[str, str]) -> str:
         """Return "", because GitLab reads the outputs from a dotenv artifact."""
         return ""
-
-    def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
-        """Raise UsageError, because overrides on GitLab are approved in merge requests."""
-        hint = "create the override with `meshkit-chaos gate override`, and merge it"
-        raise UsageError("an override for one pipeline run is not supported on GitLab", hint=hint)
 
     def secret_name_problem(self, name: str) -> None:
         """Return None, because no secret name is rejected for GitLab."""

@@ -100,13 +100,6 @@ class CiPlatform(ABC):
         """Pass single-line values to later jobs. Return the commands for the CI agent that this needs, if any."""
 
     @abstractmethod
-    def approver(self, approvals: bytes, *, environment: str, authors: tuple[str, ...]) -> str:
-        """Return who approved a pipeline run, given the platform's list of approvals.
-
-        Raises ChaosError unless someone other than the ``authors`` approved it.
-        """
-
-    @abstractmethod
     def secret_name_problem(self, name: str) -> str | None:
         """Return a hint on renaming a secret if the CI platform does not allow its name, and otherwise None."""
 
