@@ -8,13 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container
 from functools import cache
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from importlib.metadata import EntryPoint, entry_points
+from typing import Any, Literal, TypeVar
 
 from meshkit_chaos.errors import PluginError
 from meshkit_chaos.logs import logger
-
-if TYPE_CHECKING:
-    from importlib.metadata import EntryPoint
 
 PluginGroup = Literal["faults", "environments", "channels"]
 T = TypeVar("T")
@@ -56,8 +54,6 @@ def load_plugin(group: PluginGroup, name: str, check: Callable[[Any], T]) -> T:
 @cache
 def _entry_points(group: PluginGroup) -> dict[str, list[EntryPoint]]:
     """Return the entry points that installed packages declare for one kind of plug-in, by plug-in name."""
-    from importlib.metadata import entry_points  # noqa: PLC0415  # start-up time
-
     found: dict[str, list[EntryPoint]] = {}
     for point in entry_points(group=f"meshkit_chaos.{group}"):
         found.setdefault(point.name, []).append(point)

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
-
-if TYPE_CHECKING:
-    from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-    from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
-    from meshkit_chaos.scenario.model import ScenarioFile, ScenarioFilter
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment_inheritance import merge_with_bases
+from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels, collect_scenario_labels
+from meshkit_chaos.scenario.model import ScenarioFile, ScenarioFilter
+from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.yaml_loading.problem_formatting import render_problems
 
 SCENARIOS: Final = "chaos-scenarios.yaml"
 TESTS: Final = "chaos-scenarios.test.yaml"
@@ -48,8 +49,6 @@ def read_if_possible(path: str) -> bytes | None:
 
 def read_environment_sources(file: Path) -> dict[str, bytes]:
     """Return the content of an environment file and of the files that it extends, by path. Raises UsageError."""
-    from meshkit_chaos.scenario.environment_inheritance import merge_with_bases  # noqa: PLC0415  # start-up time
-
     return merge_with_bases(read_document(file), path=str(file), read_base=read_if_possible).sources
 
 
@@ -63,9 +62,6 @@ def load_environment_if_valid(file: Path) -> EnvironmentDescription | None:
 
 def load_sibling_labels(file: Path) -> ScenarioLabels | None:
     """Return the owners, modules and tags in the scenario file next to ``file``, or None if it is missing or invalid."""
-    from meshkit_chaos.scenario.lint.similar_names import collect_scenario_labels  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
-
     scenario_file = file.parent / SCENARIOS
     value = load_scenarios(read_document(scenario_file), path=str(scenario_file)).value if scenario_file.is_file() else None
     return collect_scenario_labels(value.scenarios) if value is not None else None
@@ -79,8 +75,6 @@ def load_scenarios_and_environment(
     ``environment`` replaces the environment file that the scenario file names. Raises UsageError if there is neither, and
     DocumentError with all problems of both files. With ``is_selected``, only those scenarios have to fit the environment.
     """
-    from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios  # noqa: PLC0415  # start-up time
-
     data = read_document(file)
     environment_file = environment or named_environment_file(file, data)
     if environment_file is None:
@@ -110,8 +104,6 @@ def load_scenarios_alone(file: Path) -> ScenarioFile:
 
 def load_environment_file(file: Path) -> EnvironmentDescription:
     """Load an environment file. Raises DocumentError with every problem."""
-    from meshkit_chaos.scenario.yaml_file_loaders import load_environment  # noqa: PLC0415  # start-up time
-
     sources = read_environment_sources(file)
     loaded = load_environment(sources[str(file)], path=str(file), read_base=sources.get)
     if loaded.value is None:
@@ -123,8 +115,6 @@ def load_scenarios_for(
     file: Path, environment: EnvironmentDescription | None, is_selected: ScenarioFilter | None = None
 ) -> ScenarioFile:
     """Load a scenario file for a known environment. Raises DocumentError with every problem."""
-    from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
-
     data = read_document(file)
     loaded = load_scenarios(data, path=str(file), environment=environment, is_selected=is_selected)
     if loaded.value is None:
@@ -137,8 +127,6 @@ def named_environment_file(file: Path, data: bytes) -> Path | None:
 
     The name is relative to the scenario file. Raises DocumentError if the scenario file is invalid.
     """
-    from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
-
     loaded = load_scenarios(data, path=str(file))
     if loaded.value is None:
         raise build_document_error(loaded.problems, {str(file): data})
@@ -147,8 +135,6 @@ def named_environment_file(file: Path, data: bytes) -> Path | None:
 
 def build_document_error(problems: tuple[Problem, ...], sources: dict[str, bytes]) -> DocumentError:
     """Build an error whose message shows each problem with its source line. ``sources`` maps paths to contents."""
-    from meshkit_chaos.yaml_loading.problem_formatting import render_problems  # noqa: PLC0415  # start-up time
-
     error = DocumentError(problems)
     error.message = render_problems(problems, sources).rstrip("\n")
     return error

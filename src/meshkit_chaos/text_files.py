@@ -6,29 +6,17 @@ Windows PowerShell writes UTF-16, and several Windows editors add a byte order m
 from __future__ import annotations
 
 import codecs
-import re
-from typing import Final
-
-# Without a byte order mark, the zero bytes of a leading ASCII character show the encoding (YAML 1.2, section 5.2).
-_WIDE_ENCODINGS: Final = (
-    (re.compile(rb"\xff\xfe\0\0|\0\0\xfe\xff"), "utf-32"),
-    (re.compile(rb"\xff\xfe|\xfe\xff"), "utf-16"),
-    (re.compile(rb"(?:[^\0]\0\0\0){2}"), "utf-32-le"),
-    (re.compile(rb"(?:\0\0\0[^\0]){2}"), "utf-32-be"),
-    (re.compile(rb"(?:[^\0]\0){2}"), "utf-16-le"),
-    (re.compile(rb"(?:\0[^\0]){2}"), "utf-16-be"),
-)
+import json
 
 
 def as_utf8(data: bytes) -> bytes:
     """Convert UTF-16 and UTF-32 to UTF-8. Return any other data unchanged, so that its reader can report what is wrong."""
-    for start, encoding in _WIDE_ENCODINGS:
-        if start.match(data):
-            try:
-                return data.decode(encoding).encode()
-            except UnicodeError:
-                return data
-    return data
+    # JSON and YAML (1.2, section 5.2) detect the encoding alike: by a byte order mark, or else by the leading zero bytes.
+    encoding = json.detect_encoding(data)
+    try:
+        return data if encoding.startswith("utf-8") else data.decode(encoding).encode()
+    except UnicodeError:
+        return data
 
 
 def plain_utf8(data: bytes) -> bytes:

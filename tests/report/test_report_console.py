@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import re
-import sys
 
 import pytest
 import report_builder as build
@@ -180,16 +179,6 @@ def test_on_a_terminal_the_live_view_draws_phase_fault_and_indicators() -> None:
     assert "kill etcd-2 (leader)" in drawn
     assert "✗ leaders bad" in drawn
     assert "completed" in drawn
-
-
-def test_without_the_drawing_library_the_live_view_gives_plain_lines(monkeypatch: pytest.MonkeyPatch) -> None:
-    """If rich cannot be imported, the live view falls back to plain lines even on a terminal."""
-    console = Console(file=io.StringIO(), force_terminal=True)
-    monkeypatch.setitem(sys.modules, "rich.live", None)
-    out: list[str] = []
-    with LiveView(echo=out.append, console=console) as view:
-        view.add_entry("s", build.passing_run().record.entries[0])
-    assert len(out) == 1
 
 
 def test_indicators_are_kept_by_name() -> None:

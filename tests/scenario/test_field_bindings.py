@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pydantic_core import SchemaValidator
+from pydantic import TypeAdapter
 
 import meshkit_chaos
 from meshkit_chaos.gate import policy_overrides_yaml_schema as gate_grammar
@@ -20,7 +20,7 @@ from meshkit_chaos.scenario.yaml_schema import scenario_tests
 from meshkit_chaos.scenario.yaml_schema.scenarios import TargetText
 from meshkit_chaos.slo import Duration, Ratio
 from meshkit_chaos.yaml_loading.key_to_field_bindings import FieldBinding, build_value, field_default, to_yaml_value
-from meshkit_chaos.yaml_loading.strict_model import StrictModel, annotation_of, core_schema_of
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 GRAMMARS = (gate_grammar, scenario_tests, *map(file_format_of, KINDS))  # these import all the others
 
@@ -39,7 +39,7 @@ def bound_fields() -> Iterator[tuple[str, Any, FieldBinding]]:
     for model in sorted(shipped, key=lambda one: one.__name__):
         for name, info in model.model_fields.items():
             if isinstance(info.json_schema_extra, FieldBinding):
-                yield f"{model.__name__}.{name}", annotation_of(model, name), info.json_schema_extra
+                yield f"{model.__name__}.{name}", info.rebuild_annotation(), info.json_schema_extra
 
 
 def test_given_key_replaces_only_its_own_default() -> None:
@@ -78,7 +78,7 @@ def test_schema_default_parses_to_the_real_default() -> None:
         schema: dict[str, Any] = {}
         fills(schema)
         if "default" in schema:
-            found = SchemaValidator(core_schema_of(annotation)).validate_python(schema["default"])
+            found = TypeAdapter(annotation).validate_python(schema["default"])
             read[place] = tuple(found) if isinstance(found, list) else found
             defaults[place] = field_default(getattr(fills.kind, fills.name))
     assert read == defaults

@@ -1,4 +1,8 @@
-"""Lint files of any type. The keys or the name of a file determine its type."""
+"""Lint files of any type. The keys or the name of a file determine its type.
+
+The gate, the notification channels and the HTTP client are imported only for files that need them. Together they would almost
+double the time that it takes to lint a scenario file.
+"""
 
 from __future__ import annotations
 
@@ -7,9 +11,13 @@ import re
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from meshkit_chaos.bisect.affected_scenarios import parse_module_table
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.state_directory import load_state
+from meshkit_chaos.environments.static_feasibility import find_static_rejections
 from meshkit_chaos.errors import DocumentError, Problem, UsageError
 from meshkit_chaos.input_files import (
     MODULES,
@@ -21,18 +29,19 @@ from meshkit_chaos.input_files import (
     read_environment_sources,
 )
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.cluster_list import load_matrix
+from meshkit_chaos.project.loader import load_project
 from meshkit_chaos.project.lookup import current_project, project_or_defaults
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.redaction.credentials import without_password
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.infeasibility_reason import RejectionFinder
+from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
+from meshkit_chaos.scenario.model import ScenarioFile
+from meshkit_chaos.scenario.scenario_test_loader import load_tests
 from meshkit_chaos.scenario.yaml_file_loaders import lint_environment, load_environment, load_scenarios
 from meshkit_chaos.text_files import plain_utf8
 from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
-
-if TYPE_CHECKING:
-    from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-    from meshkit_chaos.scenario.infeasibility_reason import RejectionFinder
-    from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
-    from meshkit_chaos.scenario.model import ScenarioFile
 
 _ENVIRONMENT_KEYS: Final = frozenset({"members", "command", "ports", "joined", "roles"})
 _INHERITANCE_KEYS: Final = frozenset({"extends", "abstract"})
@@ -51,8 +60,6 @@ def lint_files(
     problems: list[Problem] = []
     sources: dict[str, bytes] = {}
     exported = _load_exported_metrics(exposition, live, environment if target else None)
-    from meshkit_chaos.environments.static_feasibility import find_static_rejections  # noqa: PLC0415  # start-up time
-
     context = _LintContext(
         environment_file=_resolve_environment_file(environment), exported=exported, check_plan=find_static_rejections
     )
@@ -75,7 +82,7 @@ def _downgrade_cannot_run_errors(problems: list[Problem]) -> list[Problem]:
 
     An environment that is only queried for its metrics need not be able to run the scenarios.
     """
-    return [dataclasses.replace(one, severity="warning") if one.rule == "MC134" else one for one in problems]
+    return [dataclasses.replace(problem, severity="warning") if problem.rule == "MC134" else problem for problem in problems]
 
 
 def _find_default_files() -> tuple[Path, ...]:
@@ -111,9 +118,6 @@ def _resolve_environment_file(environment: str | None) -> Path | None:
     """Return the path of an environment's file, given that path or the id of a running environment."""
     if environment is None or Path(environment).exists():
         return Path(environment) if environment else None
-    from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.state_directory import load_state  # noqa: PLC0415  # start-up time
-
     state = load_state(environment_folder(environment)) if environment in list_environment_ids() else None
     return Path(state.description.path) if state is not None else Path(environment)
 
@@ -130,11 +134,11 @@ def _load_exported_metrics(exposition: Path | None, live: str | None, target: st
         raise UsageError(f"{' and '.join(given)} cannot be used together", hint="use only one of them")
     if not given:
         return None
-    from meshkit_chaos.authoring.metrics_loader_for_lint import fetch_member_metrics, fetch_metrics, read_saved_metrics  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.authoring import metrics_loader_for_lint as loader  # noqa: PLC0415  # see the module docstring
 
     if target is not None:
-        return fetch_member_metrics(target)
-    return read_saved_metrics(exposition) if exposition is not None else fetch_metrics(str(live))
+        return loader.fetch_member_metrics(target)
+    return loader.read_saved_metrics(exposition) if exposition is not None else loader.fetch_metrics(str(live))
 
 
 def _detect_foreign_file_type(data: bytes) -> str:
@@ -150,8 +154,6 @@ def _lint_file(file: Path, data: bytes, context: _LintContext, sources: dict[str
     """Detect the type of one file and return its lint problems. Every file that is read is added to ``sources``."""
     sources[str(file)] = data
     if file.name == PROJECT_FILE:
-        from meshkit_chaos.project.loader import load_project  # noqa: PLC0415  # start-up time
-
         sources[str(file)] = without_password(plain_utf8(data).decode(errors="replace")).encode()
         return load_project(data, path=str(file)).problems
     if file.name == MODULES:
@@ -160,13 +162,11 @@ def _lint_file(file: Path, data: bytes, context: _LintContext, sources: dict[str
     if keys & {"requirements", "overrides"} or file.name in (POLICY, OVERRIDES):
         return _lint_gate_file(file, data)
     if "routes" in keys or file.name == ROUTES:
-        from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # see the module docstring
 
         name = project_or_defaults(file.parent).name
         return load_routing(data, path=str(file), labels=load_sibling_labels(file), project=name).problems
     if "clusters" in keys:
-        from meshkit_chaos.project.cluster_list import load_matrix  # noqa: PLC0415  # start-up time
-
         return load_matrix(data, path=str(file)).problems
     if "tests" in keys:
         return _lint_tests(file, data, context, sources)
@@ -184,8 +184,6 @@ def _read_top_level_keys(file: Path, data: bytes) -> frozenset[str]:
 
 def _lint_module_table(file: Path, data: bytes) -> tuple[Problem, ...]:
     """Return the problems of the file that maps source files to scenarios."""
-    from meshkit_chaos.bisect.affected_scenarios import parse_module_table  # noqa: PLC0415  # start-up time
-
     labels = load_sibling_labels(file)
     try:
         parse_module_table(data, path=str(file), modules=labels.modules if labels else None)
@@ -196,8 +194,8 @@ def _lint_module_table(file: Path, data: bytes) -> tuple[Problem, ...]:
 
 def _lint_gate_file(file: Path, data: bytes) -> tuple[Problem, ...]:
     """Return the problems of a gate policy or an overrides file, which are distinguished by their keys or names."""
-    from meshkit_chaos.authoring.lint_policy_objectives import lint_policy_objectives  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.policy_loader import load_overrides, load_policy  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.authoring.lint_policy_objectives import lint_policy_objectives  # noqa: PLC0415  # see the module docstring
+    from meshkit_chaos.gate.policy_loader import load_overrides, load_policy  # noqa: PLC0415  # see the module docstring
 
     keys = _read_top_level_keys(file, data)
     if "overrides" in keys or (file.name == OVERRIDES and "requirements" not in keys):
@@ -229,7 +227,7 @@ def _lint_scenarios(
         and environment.value.metrics
         and environment.value.metrics.exposition
     ):
-        from meshkit_chaos.authoring.metrics_loader_for_lint import read_configured_metrics  # noqa: PLC0415  # start-up time
+        from meshkit_chaos.authoring.metrics_loader_for_lint import read_configured_metrics  # noqa: PLC0415  # see the module docstring
 
         exported = read_configured_metrics(environment.value)
     checked = load_scenarios(
@@ -240,8 +238,6 @@ def _lint_scenarios(
 
 def _lint_tests(file: Path, data: bytes, context: _LintContext, sources: dict[str, bytes]) -> tuple[Problem, ...]:
     """Return the problems of a test file, and of the scenario and environment files that it refers to."""
-    from meshkit_chaos.scenario.scenario_test_loader import load_tests  # noqa: PLC0415  # start-up time
-
     standalone = load_tests(data, path=str(file))
     if standalone.value is None:
         return standalone.problems

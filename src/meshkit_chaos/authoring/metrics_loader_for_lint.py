@@ -7,6 +7,10 @@ from pathlib import Path
 
 import httpx2
 
+from meshkit_chaos.environments.environment_from_saved_state import open_environment
+from meshkit_chaos.environments.kinds.driver import load_driver
+from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.state_directory import load_state
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.metric_collection.exposition_parser import MAX_PAGE_BYTES, MetricFilter, parse_page
@@ -73,10 +77,6 @@ def fetch_member_metrics(environment: str) -> ExportedSeries:
 
 def _find_metrics_urls(environment: str) -> dict[str, str]:
     """Return each member's metrics URL, for an environment id or file. Raises UsageError if the members are not running."""
-    from meshkit_chaos.environments.kinds.driver import load_driver  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.state_directory import load_state  # noqa: PLC0415  # start-up time
-
     if not Path(environment).exists() and environment in list_environment_ids():
         state = load_state(environment_folder(environment))
         return {spec.name: spec.metrics for spec in state.members if spec.metrics} if state is not None else {}
@@ -90,10 +90,6 @@ def _find_metrics_urls(environment: str) -> dict[str, str]:
 
 def _find_isolated_state_dir(environment: str) -> Path | None:
     """Return a running environment's state directory if this machine cannot reach its members directly, or else None."""
-    from meshkit_chaos.environments.kinds.driver import load_driver  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.state_directory import load_state  # noqa: PLC0415  # start-up time
-
     if Path(environment).exists() or environment not in list_environment_ids():
         return None
     folder = environment_folder(environment)
@@ -137,8 +133,6 @@ async def _fetch_directly(url: str) -> MetricsPage | ScrapeFailure:
 
 async def _fetch_through_environment(state_dir: Path, url: str) -> MetricsPage | ScrapeFailure:
     """Fetch a metrics page with the HTTP client of the running environment in ``state_dir``."""
-    from meshkit_chaos.environments.environment_from_saved_state import open_environment  # noqa: PLC0415  # start-up time
-
     environment = open_environment(state_dir)
     if environment is None:
         return ScrapeFailure("its environment is not up")

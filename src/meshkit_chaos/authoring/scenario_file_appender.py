@@ -9,23 +9,25 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from meshkit_chaos.campaign.scenario_test_generator import ProposedTests
+from meshkit_chaos.campaign.scenario_test_generator import ProposedTests, propose_tests
+from meshkit_chaos.environments.static_feasibility import find_static_rejections
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.scenario_test_runner import load_test_file
+from meshkit_chaos.execution.scenario_test_runner import find_ram_disk, load_test_file
 from meshkit_chaos.input_files import build_document_error, load_environment_file, load_scenarios_and_environment, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.new_scenario_text import ScenarioSketch
+from meshkit_chaos.scenario.scenario_test_loader import shared_test_settings
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 from meshkit_chaos.text_files import as_utf8, plain_utf8
 from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
+from meshkit_chaos.yaml_loading.yaml_insertion import append_under_key, has_spaced_items, keys_at, quote_if_needed
 
 
 def read_scenario_file(file: Path, environment: Path | None) -> tuple[str, tuple[Scenario, ...], EnvironmentDescription]:
     """Return the file's text, its scenarios and their environment. The file may be missing, or have no scenario yet."""
-    from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.yaml_loading.yaml_insertion import quote_if_needed  # noqa: PLC0415  # start-up time
-
     if not file.is_file() or not plain_utf8(read_document(file)).strip():
         if environment is None:
             hint = "to create it, add --env FILE with your environment file; `meshkit-chaos init` writes an example of both"
@@ -53,10 +55,6 @@ def append_scenario(sketch: ScenarioSketch, file: Path, text: str, description: 
     ``sketch`` describes the new scenario. Raises DocumentError if the result has lint errors, and UsageError if the scenario
     cannot be inserted into the text.
     """
-    from meshkit_chaos.environments.static_feasibility import find_static_rejections  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.yaml_loading.yaml_insertion import append_under_key, has_spaced_items, keys_at  # noqa: PLC0415  # start-up time
-
     shared = keys_at(text, "defaults")
     item = sketch.text(steady_state="steady_state" not in shared, spread="spread" not in shared)
     try:
@@ -81,8 +79,6 @@ def write_with_tests(file: Path, text: str, scenario: Scenario, description: Env
     tests = derive_test_file_path(file)
     shared: dict[str, Any] = {}
     if tests.is_file():
-        from meshkit_chaos.scenario.scenario_test_loader import shared_test_settings  # noqa: PLC0415  # start-up time
-
         load_test_file(tests)  # report errors in the test file before writing anything
         shared = shared_test_settings(tests.read_bytes(), path=str(tests))
     proposal = _generate_tests(scenario, description, shared)
@@ -131,9 +127,6 @@ def derive_test_file_path(scenario_file: Path) -> Path:
 
 def _generate_tests(scenario: Scenario, description: EnvironmentDescription, shared: dict[str, Any]) -> ProposedTests:
     """Generate tests for a scenario by simulating it in a temporary directory."""
-    from meshkit_chaos.campaign.scenario_test_generator import propose_tests  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.scenario_test_runner import find_ram_disk  # noqa: PLC0415  # start-up time
-
     with tempfile.TemporaryDirectory(dir=find_ram_disk(), prefix="meshkit-chaos-new-") as folder:
         return propose_tests(scenario, description, folder=Path(folder), shared=shared)
 
@@ -143,8 +136,6 @@ def _append_tests(test_file: Path, scenario_file: Path, proposal: ProposedTests)
 
     The file need not exist. Raises UsageError if the tests cannot be inserted.
     """
-    from meshkit_chaos.yaml_loading.yaml_insertion import append_under_key, has_spaced_items, quote_if_needed  # noqa: PLC0415  # start-up time
-
     if not proposal.tests:
         return None
     if not test_file.is_file():

@@ -8,6 +8,8 @@ import re
 from functools import lru_cache
 from typing import Any, Final
 
+import re2
+
 from meshkit_chaos.slo.json_path import ABSENT, value_at
 from meshkit_chaos.slo.workload import ValueSource
 
@@ -17,8 +19,6 @@ _INTEGER: Final = re.compile(r"-?(?:0|[1-9][0-9]{0,30})", re.ASCII)
 @lru_cache(maxsize=256)
 def compile_pattern(text: str) -> Any:
     """Compile a user's regular expression with RE2, whose time is linear in the response. Raises ValueError."""
-    import re2  # noqa: PLC0415  # most files have no workload
-
     options = re2.Options()
     options.log_errors = False
     options.encoding = re2.Options.Encoding.LATIN1  # responses may be binary

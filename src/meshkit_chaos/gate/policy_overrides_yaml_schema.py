@@ -10,6 +10,7 @@ import re
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final, Literal
 
+from pydantic import Field, PlainValidator, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.gate.override_data_model import Override
@@ -34,10 +35,10 @@ from meshkit_chaos.yaml_loading.field_types import (
     Text,
     Version,
     describe_value,
+    json_schema_type,
     optional_key,
     required_key,
 )
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field, JsonSchemaType, PlainValidator, model_validator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
@@ -73,7 +74,7 @@ def _validate_instant(value: Any) -> int:
 Instant = Annotated[
     int,
     PlainValidator(_validate_instant),
-    JsonSchemaType("instant", type="string", pattern=r"^[0-9]{4}-[0-9]{2}-[0-9]{2}([T ].+)?$"),
+    json_schema_type("instant", type="string", pattern=r"^[0-9]{4}-[0-9]{2}-[0-9]{2}([T ].+)?$"),
 ]
 
 

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
+from pydantic import Field
+
 from meshkit_chaos.notify.channels.common_yaml_keys import Names
 from meshkit_chaos.notify.channels.owner_accounts import OwnerText
 from meshkit_chaos.notify.channels.registry import ChannelText
 from meshkit_chaos.notify.delivery_types import Occasion
 from meshkit_chaos.yaml_loading.field_types import Identifier, Line, PositiveDuration, Version, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 Count = Annotated[int, Field(ge=1, le=1000)]

@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Annotated, Any, Final, TypeVar
 
+from pydantic import Field, create_model
+
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.notify.channels.registry import ChannelText, channel_grammar
 from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
@@ -18,7 +20,6 @@ from meshkit_chaos.notify.routes_file_yaml_keys import LinksText, NotifyText, Ro
 from meshkit_chaos.notify.routes_lint import lint_labels, lint_routing
 from meshkit_chaos.notify.routing_config_model import LinkTemplates, Route, Routing
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field
 from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
 from meshkit_chaos.yaml_loading.schema_validation import (
     LoadResult,
@@ -67,10 +68,8 @@ def _grammar(data: object, at: Location) -> type[NotifyText] | None:
         return None
     if channel is ChannelText:
         return NotifyText
-    annotations = {"channels": Annotated[list[channel], Field(min_length=1)]}
-    return type(
-        "PluginNotifyText", (NotifyText,), {"__annotations__": annotations, "channels": NotifyText.model_fields["channels"]}
-    )
+    channels: Any = Annotated[list[channel], Field(min_length=1)]
+    return create_model("PluginNotifyText", __base__=NotifyText, channels=channels)
 
 
 def _hide_possible_secret(problem: Problem, root: YamlNode) -> Problem:

@@ -8,9 +8,10 @@ from __future__ import annotations
 import re
 from typing import Annotated, Final
 
+from pydantic import Field
+
 from meshkit_chaos.project.settings import Cluster, is_repository_path, is_runner_label
 from meshkit_chaos.yaml_loading.field_types import Identifier, Line, VariableName, Version, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field
 from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
 from meshkit_chaos.yaml_loading.schema_validation import (
     LoadResult,

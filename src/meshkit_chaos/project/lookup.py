@@ -10,9 +10,12 @@ from functools import lru_cache
 from pathlib import Path
 
 from meshkit_chaos.errors import ChaosError
+from meshkit_chaos.git import read_committed_file
 from meshkit_chaos.input_files import SCENARIOS, build_document_error, read_document
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.loader import load_project
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
+from meshkit_chaos.redaction.credentials import without_password
 
 _trusted_ref: ContextVar[str | None] = ContextVar("trusted_ref", default=None)
 
@@ -81,9 +84,6 @@ def find_project_file(start: Path, ref: str | None = None) -> tuple[Path, bytes]
 @lru_cache(maxsize=8)
 def parse_project(path: Path, data: bytes) -> ProjectSettings:
     """Return the settings in a project file's content. Raises DocumentError."""
-    from meshkit_chaos.project.loader import load_project  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.redaction.credentials import without_password  # noqa: PLC0415  # start-up time
-
     loaded = load_project(data, path=str(path))
     if loaded.value is None:
         error = build_document_error(loaded.problems, {str(path): data})
@@ -96,6 +96,4 @@ def _read(path: Path, ref: str | None) -> bytes | None:
     """Return a file's content in the working tree or at a ref, or None if there is no such file."""
     if ref is None:
         return read_document(path) if path.is_file() else None
-    from meshkit_chaos.git import read_committed_file  # noqa: PLC0415  # start-up time
-
     return read_committed_file(path.parent, ref, f"./{path.name}")

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from pydantic import Field
+
 from meshkit_chaos.project.cluster_list import MAX_CLUSTERS, ClusterText
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, MAX_SHARDS, ProjectSettings
 from meshkit_chaos.yaml_loading.field_types import DurationOrZero, Line, PositiveDuration, Version, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 

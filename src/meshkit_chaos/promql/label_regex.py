@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+import re2
+
 
 class PatternError(ValueError):
     """The text is not a valid RE2 pattern."""
@@ -20,8 +22,6 @@ class Pattern:
     @classmethod
     def compile(cls, text: str) -> Pattern:
         """Compile an RE2 regular expression. Raises PatternError."""
-        import re2  # noqa: PLC0415  # most queries have no pattern
-
         options = re2.Options()
         options.dot_nl, options.log_errors = True, False
         try:

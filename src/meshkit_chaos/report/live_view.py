@@ -1,6 +1,6 @@
 """The live terminal view of running scenarios, with plain progress lines as a fallback.
 
-On a terminal, the view redraws one block per scenario. If the output is not a terminal, or Rich cannot be imported, it writes
+On a terminal, the view redraws one block per scenario. If the output is not a terminal, it writes
 the lines of ``ProgressFormatter`` instead. It has no thread or timer, and redraws only when it is called.
 """
 
@@ -8,18 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from types import TracebackType
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
+
+from rich.console import Console, Group
+from rich.live import Live
+from rich.text import Text
 
 from meshkit_chaos.report.console import ProgressFormatter
 from meshkit_chaos.report.live_progress_state import Progress, advance_clock, apply_entry
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Goodness
-
-if TYPE_CHECKING:
-    from rich.console import Console
-    from rich.live import Live
-    from rich.text import Text
 
 _SIGN: Final[dict[Goodness, str]] = {"good": "✓", "bad": "✗", "unknown": "?"}
 _STYLE: Final[dict[Goodness, str]] = {"good": "green", "bad": "bold red", "unknown": "yellow"}
@@ -39,12 +38,8 @@ class LiveView:
         self._lines: dict[str, ProgressFormatter] = {}
 
     def __enter__(self) -> Self:
-        """Start the live display if the console is a terminal and Rich is available."""
+        """Start the live display if the console is a terminal."""
         if self._console is not None and self._console.is_terminal:
-            try:
-                from rich.live import Live  # noqa: PLC0415  # imported only for terminals
-            except ImportError:
-                return self
             self._live = Live(console=self._console, auto_refresh=False, transient=True)
             self._live.start()
         return self
@@ -76,15 +71,11 @@ class LiveView:
     def _draw(self) -> None:
         """Redraw the progress of all runs, if the live display is active."""
         if self._live is not None:
-            from rich.console import Group  # noqa: PLC0415  # imported only for terminals
-
             self._live.update(Group(*(render_run_status(name, run) for name, run in self._runs.items())), refresh=True)
 
 
 def render_run_status(scenario: str, run: Progress) -> Text:
     """Render a run's live status: elapsed time, phase, active faults, indicators, and the latest event and alarm."""
-    from rich.text import Text  # noqa: PLC0415  # imported only for terminals
-
     text = Text(no_wrap=True, overflow="ellipsis")
     text.append(f"{run.elapsed:7.1f}s  ", style="dim")
     text.append(f"{run.outcome or run.phase:<13} ", style="bold")

@@ -11,15 +11,13 @@ from collections.abc import Iterator
 from functools import cache
 from typing import Any, Final, Literal
 
-from pydantic.json_schema import GenerateJsonSchema
-
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, file_format_of
 from meshkit_chaos.scenario.environment_kinds.yaml_schema_selection import describe_kinds
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import CheckText
 from meshkit_chaos.scenario.yaml_schema.scenario_tests import TestsText
 from meshkit_chaos.scenario.yaml_schema.scenarios import ProbeText, ScenariosText
-from meshkit_chaos.yaml_loading.field_validator_annotations import TYPE_TITLE_KEY
-from meshkit_chaos.yaml_loading.strict_model import StrictModel, core_schema_of
+from meshkit_chaos.yaml_loading.field_types import TYPE_TITLE_KEY
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 DocumentKind = Literal["scenarios", "environment", "tests"]
 _MODELS: Final[dict[str, type[StrictModel]]] = {
@@ -121,7 +119,7 @@ def model_schema(model: type[StrictModel], *, title: str) -> dict[str, Any]:
 @cache
 def _pydantic_schema_json(model: type[StrictModel]) -> str:
     """Return pydantic's JSON Schema of a model as a string, so that callers cannot modify the cached value."""
-    return json.dumps(GenerateJsonSchema(ref_template="#/definitions/{model}").generate(core_schema_of(model)))
+    return json.dumps(model.model_json_schema(ref_template="#/definitions/{model}"))
 
 
 def _to_draft_7(schema: Any) -> Any:

@@ -12,20 +12,21 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Annotated, Any, Final, TypeVar, overload
 
+from pydantic import Discriminator, Field, PlainValidator, WithJsonSchema
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.faults import parse_size, size_text
 from meshkit_chaos.slo import Band, Duration, Ratio
-from meshkit_chaos.yaml_loading.field_validator_annotations import Discriminator, JsonSchemaType, PlainValidator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import FieldBinding, to_yaml_value
 from meshkit_chaos.yaml_loading.name_suggestions import close_names
-from meshkit_chaos.yaml_loading.strict_model import KeyInfo
 
 IDENTIFIER: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,63}")
 VARIABLE: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,63}")
 _MIN_DISK_BYTES: Final = 4 * 2**20
 TAG_PREFIX: Final = "\0"
 """The prefix of every union tag. YAML files cannot contain NUL, so no key can be mistaken for a tag."""
+TYPE_TITLE_KEY: Final = "x-kind"
+"""The schema key for a value's type name, kept apart from generated titles, which only repeat key names."""
 
 Parsed = TypeVar("Parsed", Band, Duration, Ratio, int)
 FieldType = TypeVar("FieldType")
@@ -49,12 +50,17 @@ def optional_key(
     """
     shown: dict[str, Any] = {} if default is None else {"default": to_yaml_value(default)}
     extra = FieldBinding(fills, shown) if fills is not None else shown
-    return KeyInfo(required=False, alias=alias, description=description, examples=examples, json_schema_extra=extra)
+    return Field(default=None, alias=alias, description=description, examples=examples, json_schema_extra=extra)
 
 
 def required_key(description: str, *, examples: list[Any] | None = None, alias: str | None = None) -> Any:
     """Declare a required YAML key of a model."""
-    return KeyInfo(required=True, alias=alias, description=description, examples=examples)
+    return Field(alias=alias, description=description, examples=examples)
+
+
+def json_schema_type(title: str, **schema: Any) -> WithJsonSchema:
+    """Return the annotation that gives a custom value type its title and its JSON Schema keywords."""
+    return WithJsonSchema({TYPE_TITLE_KEY: title, **schema})
 
 
 def describe_value(value: object) -> str:
@@ -229,46 +235,48 @@ _SHARE_SCHEMA = {
 _THRESHOLD_PATTERN = r"^\s*((==|!=|<=|>=|<|>)\s*[-+]?[0-9.]+([eE][-+]?[0-9]+)?|between\s+\S+\s+and\s+\S+)\s*$"
 
 PositiveDuration = Annotated[
-    Duration, PlainValidator(_parse_positive_duration), JsonSchemaType("duration", type="string", pattern=_DURATION_PATTERN)
+    Duration, PlainValidator(_parse_positive_duration), json_schema_type("duration", type="string", pattern=_DURATION_PATTERN)
 ]
 DurationOrZero = Annotated[
-    Duration, PlainValidator(_parse_duration), JsonSchemaType("duration", type="string", pattern=_DURATION_PATTERN)
+    Duration, PlainValidator(_parse_duration), json_schema_type("duration", type="string", pattern=_DURATION_PATTERN)
 ]
-Share = Annotated[Ratio, PlainValidator(_parse_share), JsonSchemaType("share", **_SHARE_SCHEMA)]
-PositiveShare = Annotated[Ratio, PlainValidator(_parse_positive_share), JsonSchemaType("share", **_SHARE_SCHEMA)]
+Share = Annotated[Ratio, PlainValidator(_parse_share), json_schema_type("share", **_SHARE_SCHEMA)]
+PositiveShare = Annotated[Ratio, PlainValidator(_parse_positive_share), json_schema_type("share", **_SHARE_SCHEMA)]
 DiskSize = Annotated[
-    int, PlainValidator(_parse_disk_size), JsonSchemaType("size", type="string", pattern=r"^[0-9]+(\.[0-9]+)?(b|kb|mb|gb)$")
+    int, PlainValidator(_parse_disk_size), json_schema_type("size", type="string", pattern=r"^[0-9]+(\.[0-9]+)?(b|kb|mb|gb)$")
 ]
-BandText = Annotated[Band, PlainValidator(_parse_threshold), JsonSchemaType("band", type="string", pattern=_THRESHOLD_PATTERN)]
+BandText = Annotated[
+    Band, PlainValidator(_parse_threshold), json_schema_type("band", type="string", pattern=_THRESHOLD_PATTERN)
+]
 Identifier = Annotated[
     str,
     PlainValidator(_name_validator(IDENTIFIER, "at most 64 lower-case letters, digits and '-'")),
-    JsonSchemaType("name", type="string", pattern=f"^{IDENTIFIER.pattern}$"),
+    json_schema_type("name", type="string", pattern=f"^{IDENTIFIER.pattern}$"),
 ]
 VariableName = Annotated[
     str,
     PlainValidator(_name_validator(VARIABLE, "letters, digits and '_', not starting with a digit")),
-    JsonSchemaType("variable", type="string", pattern=f"^{VARIABLE.pattern}$"),
+    json_schema_type("variable", type="string", pattern=f"^{VARIABLE.pattern}$"),
 ]
 Line = Annotated[
-    str, PlainValidator(_parse_line), JsonSchemaType("line", type="string", minLength=1, pattern=r"^[^\n]*\S[^\n]*\n*$")
+    str, PlainValidator(_parse_line), json_schema_type("line", type="string", minLength=1, pattern=r"^[^\n]*\S[^\n]*\n*$")
 ]
 QueryText = Annotated[
-    str, PlainValidator(_parse_query_text), JsonSchemaType("query", type="string", minLength=1, pattern=r"\S")
+    str, PlainValidator(_parse_query_text), json_schema_type("query", type="string", minLength=1, pattern=r"\S")
 ]
-Text = Annotated[str, PlainValidator(_parse_string), JsonSchemaType("text", type="string")]
+Text = Annotated[str, PlainValidator(_parse_string), json_schema_type("text", type="string")]
 Scalar = Annotated[
-    str | float | bool, PlainValidator(_parse_scalar), JsonSchemaType("scalar", type=["string", "number", "boolean"])
+    str | float | bool, PlainValidator(_parse_scalar), json_schema_type("scalar", type=["string", "number", "boolean"])
 ]
 ParameterText = Annotated[
     str | float | bool,
     PlainValidator(_parse_fault_parameter),
-    JsonSchemaType(
+    json_schema_type(
         "scalar or list of names",
         anyOf=[{"type": ["string", "number", "boolean"]}, {"type": "array", "items": {"type": "string"}, "minItems": 1}],
     ),
 ]
-Version = Annotated[int, PlainValidator(_parse_version), JsonSchemaType("integer", const=1)]
+Version = Annotated[int, PlainValidator(_parse_version), json_schema_type("integer", const=1)]
 
 
 def discriminate_by_key(*keys: str, what: str) -> Discriminator:

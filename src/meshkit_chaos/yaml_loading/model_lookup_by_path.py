@@ -6,8 +6,11 @@ import types
 from collections.abc import Iterator
 from typing import Annotated, Any, Union, get_args, get_origin
 
+from pydantic import Tag
+from pydantic.fields import FieldInfo
+
 from meshkit_chaos.yaml_loading.field_types import TAG_PREFIX
-from meshkit_chaos.yaml_loading.strict_model import KeyInfo, StrictModel, annotation_of, union_tag_of
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 KeyPath = tuple[str | int, ...]
 """The mapping keys and list indices that lead to a value in a YAML file."""
@@ -23,8 +26,9 @@ def model_at(model: type[StrictModel], place: KeyPath) -> type[StrictModel] | No
     return next((found for found in _union_variants(annotation) if _is_model(found)), None)
 
 
-def fields_by_key(model: type[StrictModel]) -> dict[str, KeyInfo]:
+def fields_by_key(model: type[StrictModel]) -> dict[str, FieldInfo]:
     """Return the fields of a model, keyed by their names in YAML."""
+    model.model_rebuild()  # resolves forward references if the model has not been built by itself yet
     return {field.alias or name: field for name, field in model.model_fields.items()}
 
 
@@ -34,9 +38,8 @@ def _child_annotation(annotation: Any, part: str | int) -> Any:
         return _variant_with_tag(annotation, part)
     for form in _union_variants(annotation):
         if _is_model(form):
-            for name, field in form.model_fields.items():
-                if part == (field.alias or name):
-                    return annotation_of(form, name)
+            if field := fields_by_key(form).get(str(part)):
+                return field.annotation
         elif get_origin(form) is list and isinstance(part, int):
             return get_args(form)[0]
         elif get_origin(form) is dict and isinstance(part, str):
@@ -60,7 +63,7 @@ def _variant_with_tag(annotation: Any, tag: str) -> Any:
     """Return the union variant that has the given tag, or None."""
     origin = get_origin(annotation)
     if origin is Annotated:
-        if union_tag_of(annotation) == tag:
+        if Tag(tag) in get_args(annotation):
             return annotation
         return _variant_with_tag(get_args(annotation)[0], tag)
     if origin in {Union, types.UnionType}:

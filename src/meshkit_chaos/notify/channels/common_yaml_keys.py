@@ -10,6 +10,7 @@ import re
 from abc import abstractmethod
 from typing import Annotated, Any, Final
 
+from pydantic import AfterValidator, BeforeValidator, Field
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.notify.channels.settings_base_class import Channel
@@ -17,7 +18,6 @@ from meshkit_chaos.notify.channels.timeout_and_tls_settings import DEFAULT_TIMEO
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef, TlsFiles
 from meshkit_chaos.scenario.yaml_schema.metric_sources import ReferenceText, TlsText
 from meshkit_chaos.yaml_loading.field_types import Line, PositiveDuration, optional_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import AfterValidator, BeforeValidator, Field
 from meshkit_chaos.yaml_loading.problem_collector import Location
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 

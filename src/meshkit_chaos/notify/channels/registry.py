@@ -8,6 +8,7 @@ from __future__ import annotations
 import inspect
 from typing import Annotated, Any, Final
 
+from pydantic import BeforeValidator, create_model, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.entry_points import is_installed, load_plugin
@@ -24,9 +25,8 @@ from meshkit_chaos.notify.channels.teams.settings import TeamsText
 from meshkit_chaos.notify.channels.webhook.settings import WebhookText
 from meshkit_chaos.scenario.yaml_schema.metric_sources import require_exactly_one
 from meshkit_chaos.yaml_loading.field_types import Identifier, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import BeforeValidator, model_validator
 from meshkit_chaos.yaml_loading.problem_collector import Location
-from meshkit_chaos.yaml_loading.strict_model import StrictModel, core_schema_of
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 
 def _reject_literal_url(value: Any) -> Any:
@@ -93,17 +93,18 @@ def channel_grammar(channels: object, *, at: Location) -> type[ChannelText] | No
     A key is added for each installed plug-in that the unvalidated ``channels`` list uses. Returns None, after reporting the
     error at the file position ``at``, if a plug-in cannot be loaded.
     """
+    reserved = {*ChannelText.model_fields, *dir(ChannelText)}
     plugins: dict[str, Any] = {}
     for number, channel in enumerate(channels if isinstance(channels, list) else ()):
         for name in channel if isinstance(channel, dict) else ():
-            if isinstance(name, str) and not hasattr(ChannelText, name) and is_installed("channels", name):
+            if isinstance(name, str) and name not in reserved and is_installed("channels", name):
                 try:
                     plugins[name] = Annotated[load_plugin("channels", name, _check_plugin_model), _NOT_A_STRING] | None
                 except PluginError as error:
                     at.child(number, name).report("MC143", error.message, hint=error.hint, of_key=True)
                     return None
-    keys = {name: optional_key("A plug-in channel.") for name in plugins}
-    return type("PluginChannelText", (ChannelText,), {"__annotations__": plugins, **keys}) if plugins else ChannelText
+    keys: dict[str, Any] = {name: (model, optional_key("A plug-in channel.")) for name, model in plugins.items()}
+    return create_model("PluginChannelText", __base__=ChannelText, **keys) if plugins else ChannelText
 
 
 def _check_plugin_model(model: object) -> type[ChannelKeys]:
@@ -113,5 +114,5 @@ def _check_plugin_model(model: object) -> type[ChannelKeys]:
     """
     if not (isinstance(model, type) and issubclass(model, ChannelKeys)) or inspect.isabstract(model):
         raise TypeError("expected a subclass of meshkit_chaos.plugins.channels.ChannelKeys with a `settings` method")
-    core_schema_of(model)
+    model.model_rebuild()
     return model

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, Any, Final
 
+from pydantic import Field, PlainValidator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, NativeRequirement
@@ -14,10 +15,10 @@ from meshkit_chaos.yaml_loading.field_types import (
     PositiveDuration,
     VariableName,
     describe_value,
+    json_schema_type,
     optional_key,
     required_key,
 )
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field, JsonSchemaType, PlainValidator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
@@ -43,9 +44,13 @@ def _parse_runtime_id(value: Any) -> str:
     return value
 
 
-Sha256 = Annotated[str, PlainValidator(_parse_sha256), JsonSchemaType("SHA-256", type="string", pattern=f"^{_DIGEST.pattern}$")]
+Sha256 = Annotated[
+    str, PlainValidator(_parse_sha256), json_schema_type("SHA-256", type="string", pattern=f"^{_DIGEST.pattern}$")
+]
 RuntimeId = Annotated[
-    str, PlainValidator(_parse_runtime_id), JsonSchemaType("runtime identifier", type="string", pattern=f"^{_RUNTIME.pattern}$")
+    str,
+    PlainValidator(_parse_runtime_id),
+    json_schema_type("runtime identifier", type="string", pattern=f"^{_RUNTIME.pattern}$"),
 ]
 
 

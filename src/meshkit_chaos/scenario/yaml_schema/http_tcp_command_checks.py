@@ -6,11 +6,19 @@ import re
 from typing import Annotated, Any, ClassVar, Final
 
 from msgspec import structs
+from pydantic import Field, PlainValidator, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.slo import Check, CommandCheck, HttpCheck, TcpCheck
-from meshkit_chaos.yaml_loading.field_types import Line, Scalar, Text, describe_value, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field, JsonSchemaType, PlainValidator, model_validator
+from meshkit_chaos.yaml_loading.field_types import (
+    Line,
+    Scalar,
+    Text,
+    describe_value,
+    json_schema_type,
+    optional_key,
+    required_key,
+)
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field, build_value
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 from meshkit_chaos.yaml_loading.yaml_scalars import format_list_item
@@ -42,7 +50,7 @@ def _parse_argument_list(value: Any) -> tuple[str, ...]:
 ArgumentList = Annotated[
     tuple[str, ...],
     PlainValidator(_parse_argument_list),
-    JsonSchemaType("argument list", type="array", items={"type": "string"}, minItems=1),
+    json_schema_type("argument list", type="array", items={"type": "string"}, minItems=1),
 ]
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Literal
 
+from pydantic import Field, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment_file_model import MetricsSettings
@@ -23,7 +24,6 @@ from meshkit_chaos.yaml_loading.field_types import (
     optional_key,
     required_key,
 )
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field, model_validator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field, field_default
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 

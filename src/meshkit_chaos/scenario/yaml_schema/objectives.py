@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
+from pydantic import Tag
+
 from meshkit_chaos.slo import Duration, Form, Objective
 from meshkit_chaos.yaml_loading.field_types import (
     TAG_PREFIX,
@@ -16,7 +18,6 @@ from meshkit_chaos.yaml_loading.field_types import (
     optional_key,
     required_key,
 )
-from meshkit_chaos.yaml_loading.field_validator_annotations import Tag
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 

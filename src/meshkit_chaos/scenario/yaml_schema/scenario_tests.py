@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from typing import Annotated, Any, Literal
 
+from pydantic import BeforeValidator, Discriminator, Field, PlainValidator, Tag
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment_file_model import SimulatedMesh
@@ -38,16 +39,9 @@ from meshkit_chaos.yaml_loading.field_types import (
     Version,
     describe_value,
     discriminate_by_key,
+    json_schema_type,
     optional_key,
     required_key,
-)
-from meshkit_chaos.yaml_loading.field_validator_annotations import (
-    BeforeValidator,
-    Discriminator,
-    Field,
-    JsonSchemaType,
-    PlainValidator,
-    Tag,
 )
 from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
@@ -89,12 +83,12 @@ _DURATION_OR_NEVER_SCHEMA = {"type": "string", "pattern": r"^(never|([0-9]+(\.[0
 SeriesValue = Annotated[
     WorldValue,
     PlainValidator(_parse_series_value),
-    JsonSchemaType("value", anyOf=[{"type": "number"}, {"type": "string", "enum": ["NaN", "absent"]}]),
+    json_schema_type("value", anyOf=[{"type": "number"}, {"type": "string", "enum": ["NaN", "absent"]}]),
 ]
 DurationOrNever = Annotated[
     Duration | Literal["never"],
     PlainValidator(_parse_duration_or_never),
-    JsonSchemaType("duration or never", **_DURATION_OR_NEVER_SCHEMA),
+    json_schema_type("duration or never", **_DURATION_OR_NEVER_SCHEMA),
 ]
 NonNegativeNumber = Annotated[float, Field(ge=0), BeforeValidator(lambda given: float(given) if type(given) is int else given)]
 

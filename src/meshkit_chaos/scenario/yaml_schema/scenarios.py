@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Literal
 
+from pydantic import BeforeValidator, Field, Tag
+
 from meshkit_chaos.scenario.model import (
     CheckPrerequisite,
     IndicatorPrerequisite,
@@ -44,7 +46,6 @@ from meshkit_chaos.yaml_loading.field_types import (
     optional_key,
     required_key,
 )
-from meshkit_chaos.yaml_loading.field_validator_annotations import BeforeValidator, Field, Tag
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field, field_default
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 

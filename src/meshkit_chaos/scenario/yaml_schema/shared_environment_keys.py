@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Annotated, Any, Generic, TypeVar
 
+from pydantic import Discriminator, Field, Tag, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, JoinedTemplate, RiskName
@@ -24,7 +25,6 @@ from meshkit_chaos.yaml_loading.field_types import (
     optional_key,
     required_key,
 )
-from meshkit_chaos.yaml_loading.field_validator_annotations import Discriminator, Field, Tag, model_validator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
 from meshkit_chaos.yaml_loading.problem_collector import Location
 from meshkit_chaos.yaml_loading.strict_model import StrictModel

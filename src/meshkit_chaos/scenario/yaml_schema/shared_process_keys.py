@@ -4,12 +4,20 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
+from pydantic import Field, PlainValidator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment_file_model import ReadinessCheck
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import CheckText
-from meshkit_chaos.yaml_loading.field_types import IDENTIFIER, Line, PositiveDuration, Text, describe_value, optional_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field, JsonSchemaType, PlainValidator
+from meshkit_chaos.yaml_loading.field_types import (
+    IDENTIFIER,
+    Line,
+    PositiveDuration,
+    Text,
+    describe_value,
+    json_schema_type,
+    optional_key,
+)
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 
 MAX_PORTS = 20
@@ -61,7 +69,7 @@ _NUMBER_SCHEMA = {"type": "integer", "minimum": PORT_NUMBERS.start, "maximum": P
 Ports = Annotated[
     dict[str, int] | tuple[str, ...],
     PlainValidator(_parse_ports),
-    JsonSchemaType(
+    json_schema_type(
         "list of names, or mapping: name to number",
         anyOf=[
             {"type": "array", "items": _NAME_SCHEMA, "maxItems": MAX_PORTS},

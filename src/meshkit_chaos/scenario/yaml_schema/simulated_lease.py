@@ -2,25 +2,22 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated
 
+from pydantic import AfterValidator, ValidationInfo
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment_file_model import LeaderLease
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.yaml_loading.field_types import Line, PositiveDuration, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import SiblingValidator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 
-def _validate_renewal_interval(renewed: Duration, siblings: dict[str, Any]) -> Duration:
-    """Reject a leader lease's renewal interval that is not shorter than the lease itself.
-
-    ``siblings`` holds the lease's other YAML keys, which include its duration.
-    """
-    lasting = siblings.get("lasting")
+def _validate_renewal_interval(renewed: Duration, info: ValidationInfo) -> Duration:
+    """Reject a leader lease's renewal interval that is not shorter than the lease itself."""
+    lasting = info.data.get("lasting")
     if lasting is not None and renewed >= lasting:
         message = f"the lease lasts {lasting} and is renewed only after {renewed}, so it would expire first"
         raise PydanticCustomError("quantity", "{said}", {"said": message, "hint": f"write {Duration(lasting.ns // 2)}"})
@@ -33,7 +30,7 @@ class LeaseText(StrictModel):
     lasting: PositiveDuration = required_key(
         "How long the leader's lease lasts after it is taken or renewed.", alias="for", examples=["8s"]
     )
-    renewed: Annotated[PositiveDuration, SiblingValidator(_validate_renewal_interval)] = required_key(
+    renewed: Annotated[PositiveDuration, AfterValidator(_validate_renewal_interval)] = required_key(
         "How often the leader renews its lease. This must be less than `for`.", examples=["5s"]
     )
     store: Line | None = optional_key(

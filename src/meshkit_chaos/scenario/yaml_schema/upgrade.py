@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
+from pydantic import Discriminator, Tag
+
 from meshkit_chaos.scenario.upgrade_settings import LAST_RELEASE, UNCHANGED, UpgradeSettings, VersionSettings
 from meshkit_chaos.yaml_loading.field_types import TAG_PREFIX, Identifier, Line, Text, VariableName, optional_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import Discriminator, Tag
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 

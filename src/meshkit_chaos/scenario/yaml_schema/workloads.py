@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from pydantic import Field
+
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import ArgumentList, HttpText, TcpText
 from meshkit_chaos.slo.workload import MemberChoice, ModelName, ValueSource, Workload
 from meshkit_chaos.yaml_loading.field_types import Identifier, Line, PositiveDuration, Text, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 

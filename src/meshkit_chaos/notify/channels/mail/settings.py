@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
+from pydantic import BeforeValidator, Field
+
 from meshkit_chaos.errors import Severity
 from meshkit_chaos.notify.channels.common_yaml_keys import (
     ChannelKeys,
@@ -19,7 +21,6 @@ from meshkit_chaos.notify.channels.common_yaml_keys import (
 from meshkit_chaos.notify.channels.mail.sender import DEFAULT_SECURITY, Email, Security
 from meshkit_chaos.notify.channels.mail_address import parse_mail_address
 from meshkit_chaos.yaml_loading.field_types import Line, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import BeforeValidator, Field
 from meshkit_chaos.yaml_loading.problem_collector import Location
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar, Literal
 
+from pydantic import model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, StateCheck
@@ -12,7 +13,6 @@ from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import ArgumentL
 from meshkit_chaos.scenario.yaml_schema.metric_sources import require_exactly_one
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import EnvironmentText
 from meshkit_chaos.yaml_loading.field_types import DurationOrZero, Line, PositiveDuration, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import model_validator
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
+from pydantic import Discriminator, Field, Tag, model_validator
 from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.environment_kinds.compose.settings import ComposeSettings
@@ -28,7 +29,6 @@ from meshkit_chaos.yaml_loading.field_types import (
     optional_key,
     required_key,
 )
-from meshkit_chaos.yaml_loading.field_validator_annotations import Discriminator, Field, Tag, model_validator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 

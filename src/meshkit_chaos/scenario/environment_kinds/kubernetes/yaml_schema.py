@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Any, ClassVar, Final, Self
 
+from pydantic import Discriminator, Field, Tag, model_validator
+
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     PUBLIC_HELPER_IMAGE,
     ConnectionMethod,
@@ -18,7 +20,6 @@ from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBE
 from meshkit_chaos.scenario.yaml_schema.shared_process_keys import Ports
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.yaml_loading.field_types import TAG_PREFIX, Identifier, Line, PositiveDuration, optional_key, required_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import Discriminator, Field, Tag, model_validator
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 _MAX_WORKLOADS: Final = 20

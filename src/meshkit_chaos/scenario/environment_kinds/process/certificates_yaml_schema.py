@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
+from pydantic import Field
+
 from meshkit_chaos.scenario.tls_certificate_settings import DEFAULT_FILES, CertificateSettings
 from meshkit_chaos.yaml_loading.field_types import Identifier, Line, PositiveDuration, optional_key
-from meshkit_chaos.yaml_loading.field_validator_annotations import Field
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 

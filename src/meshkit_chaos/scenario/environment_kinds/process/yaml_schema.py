@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
+from pydantic import Discriminator, Field, Tag
+
 from meshkit_chaos.scenario.environment_file_model import ClientDescription, EnvironmentDescription, NetworkSettings
 from meshkit_chaos.scenario.environment_kinds.process.backing_service_yaml_schema import MAX_DEPENDENCIES, DependencyText
 from meshkit_chaos.scenario.environment_kinds.process.certificates_yaml_schema import CertificatesText
@@ -24,7 +26,6 @@ from meshkit_chaos.yaml_loading.field_types import (
     optional_key,
     required_key,
 )
-from meshkit_chaos.yaml_loading.field_validator_annotations import Discriminator, Field, Tag
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
