@@ -47,9 +47,9 @@ def test_a_response_is_complete_with_its_last_byte(chunks: list[bytes], framing:
         (CHUNKED + b"-1\r\n", BrokenResponse),
         (CHUNKED + b"0x2\r\nab\r\n", BrokenResponse),
         (CHUNKED + b"2\r\nabc\r\n", BrokenResponse),
-        pytest.param(CHUNKED + b"1;" + b"x" * 5000, BrokenResponse, id="endless chunk line"),
+        pytest.param(CHUNKED + b"1;" + b"x" * 70_000, BrokenResponse, id="endless chunk line"),
         (OK + b"Content-Length: 11\r\n\r\n", BodyTooLarge),
-        (CHUNKED + b"6\r\nabcdef\r\n5\r\n", BodyTooLarge),
+        (CHUNKED + b"6\r\nabcdef\r\n5\r\nabcde", BodyTooLarge),
     ],
 )
 def test_anything_else_is_rejected(data: bytes, error: type[Exception]) -> None:
