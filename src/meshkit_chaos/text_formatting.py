@@ -1,10 +1,12 @@
-"""Formatting of durations in ns, percentages and lists for display, with three significant digits and one unit."""
+"""Formatting of durations in ns, percentages, lists and tables for display. Numbers have three significant digits."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from decimal import ROUND_CEILING, ROUND_FLOOR, ROUND_HALF_EVEN, Context, Decimal
 from typing import Final, Literal
+
+from rich.cells import cell_len, set_cell_size
 
 Rounding = Literal["ROUND_CEILING", "ROUND_FLOOR", "ROUND_HALF_EVEN"]
 
@@ -76,6 +78,15 @@ def format_list(items: Iterable[str]) -> str:
 def format_count(count: int, noun: str) -> str:
     """Format a count with its noun in the singular or plural: ``1 run``, ``2 runs``."""
     return f"{count} {noun}" + ("" if count == 1 else "s")
+
+
+def format_table(rows: Sequence[Sequence[str]], *, gap: int = 2) -> list[str]:
+    """Return one line for each row, with left-aligned columns that are ``gap`` spaces apart.
+
+    Unlike ``rich.table``, it never wraps or cuts a cell, so that the output can be searched line by line.
+    """
+    widths = [max(map(cell_len, column)) for column in zip(*rows, strict=True)]
+    return [(" " * gap).join(map(set_cell_size, row, widths)).rstrip() for row in rows]
 
 
 def _choose_unit(ns: int) -> tuple[int, str]:

@@ -72,3 +72,10 @@ def test_a_connection_in_doubt_is_not_reused(data: bytes) -> None:
     parser = ResponseParser(largest=10)
     assert parser.feed(data)
     assert not parser.reusable
+
+
+def test_an_offer_to_upgrade_is_ignored() -> None:
+    """Apache offers HTTP/2 in ordinary responses, whose body is read as usual."""
+    parser = ResponseParser(largest=10)
+    assert parser.feed(OK + b"Upgrade: h2,h2c\r\nConnection: Upgrade\r\nContent-Length: 2\r\n\r\nab")
+    assert parser.body == b"ab"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -16,6 +15,7 @@ from meshkit_chaos.input_files import load_checked_scenarios
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import fault_steps
 from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.text_formatting import format_table
 
 
 @click.group("list", cls=CommandGroup, epilog="Example: meshkit-chaos list faults")
@@ -43,7 +43,7 @@ def faults_command(form: str) -> int:
     for kind, package in installed_plugins("faults", built_in=set(CATALOGUE)).items():
         faults.append({"kind": kind, "summary": "", "parameters": [], "plugin": package})
         rows.append((kind, f"From the plug-in {package}."))
-    click.echo(format_json(faults) if form == "json" else _format_table(rows))
+    click.echo(format_json(faults) if form == "json" else "\n".join(format_table(rows)))
     return 0
 
 
@@ -75,13 +75,7 @@ def scenarios_command(selection: tuple[str, ...], file: Path, tags: tuple[str, .
         click.echo(format_json(data))
     elif chosen:
         rows = [(one.id, ",".join(faults[one.id]) or "-", ",".join(one.tags) or "-", one_line(one.title)) for one in chosen]
-        click.echo(_format_table([("ID", "FAULTS", "TAGS", "TITLE"), *rows]))
+        click.echo("\n".join(format_table([("ID", "FAULTS", "TAGS", "TITLE"), *rows])))
     else:
         logger.warning("no scenario was selected")
     return 0
-
-
-def _format_table(rows: Sequence[Sequence[str]]) -> str:
-    """Format rows as a text table with left-aligned columns."""
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return "\n".join("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows)

@@ -25,7 +25,7 @@ from meshkit_chaos.environments.state_directory import (
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, EnvironmentProblem
 from meshkit_chaos.faults import MemberState
 from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, NOT_RESTORED, format_recover_command
-from meshkit_chaos.text_formatting import format_list
+from meshkit_chaos.text_formatting import format_list, format_table
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -184,8 +184,5 @@ def locate_members(folder: Path, state: EnvironmentState) -> tuple[dict[str, dic
 
 def format_addresses(addresses: dict[str, dict[str, str]], location: str = "") -> list[str]:
     """Return one line for each member, such as ``etcd-1  client 127.0.0.1:23790  peer 127.0.0.1:23800``."""
-    width = max(map(len, addresses), default=0)
-    return ([f"  {location}"] if location else []) + [
-        f"  {member:<{width}}  {'  '.join(f'{name} {address}' for name, address in by_port.items())}"
-        for member, by_port in addresses.items()
-    ]
+    rows = [(member, "  ".join(f"{name} {address}" for name, address in ports.items())) for member, ports in addresses.items()]
+    return [f"  {line}" for line in (location, *format_table(rows)) if line]

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from meshkit_chaos.indicator_calibration.results import CalibrationResult, OutageResult, Reaction, Result
-from meshkit_chaos.text_formatting import format_count, format_upper_bound
+from meshkit_chaos.text_formatting import format_count, format_table, format_upper_bound
 
 _LABELS: Final[dict[Result, str]] = {
     "expected": "stayed good (expected)",
@@ -30,9 +30,7 @@ def _format_table(result: CalibrationResult) -> Iterator[str]:
         return
     rows = [["indicator", *(f"{outage.outage} all members" for outage in ran)]]
     rows += [[row[0].indicator, *map(_format_cell, row)] for row in zip(*(outage.reactions for outage in ran), strict=True)]
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        yield "   ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip()
+    yield from format_table(rows, gap=3)
 
 
 def _format_cell(reaction: Reaction) -> str:

@@ -54,18 +54,21 @@ class ResponseParser:
         self._framing_bytes += len(data)
         try:
             self._parser.feed_data(data)
-            if not self._complete and self._framing_bytes > _MAX_FRAMING_BYTES:
-                raise httptools.HttpParserError("a header or the size of a chunk does not end")
         except httptools.HttpParserError as error:
             if self._complete:
                 self.reusable = False  # extra bytes would be mistaken for the next response
             elif isinstance(error.__context__, BodyTooLarge):
                 raise BodyTooLarge from None
             else:
-                raise (BrokenResponse if self._in_body else UnusualResponse)(str(error)) from None
+                raise self._invalid(str(error)) from None
+        if not self._complete and self._framing_bytes > _MAX_FRAMING_BYTES:
+            raise self._invalid("a header or the size of a chunk does not end")
         if self._complete:
             del self._parser  # it refers to this object, and the cycle would keep the body until a garbage collection
         return self._complete
+
+    def _invalid(self, reason: str) -> Exception:
+        return BrokenResponse(reason) if self._in_body else UnusualResponse(reason)
 
     def on_message_begin(self) -> None:
         if self._complete:

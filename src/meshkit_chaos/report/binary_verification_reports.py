@@ -6,12 +6,11 @@ nothing.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from xml.etree import ElementTree as ET
+from collections.abc import Iterable
 
 from meshkit_chaos.native_binaries.build_differences import Difference
 from meshkit_chaos.native_binaries.build_report import BuildReport, BuiltBinary
-from meshkit_chaos.report.junit import qualify_classname, to_xml_text
+from meshkit_chaos.report.junit_writer import Case, CaseProblem, Suite, qualify_classname, render_junit
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 
@@ -80,42 +79,22 @@ def _format_binary(binary: BuiltBinary) -> str:
 
 def build_junit(report: BuildReport) -> bytes:
     """Render a build report as JUnit XML, with one suite and one test case per binary."""
-    cases = list(_binary_cases(report))
-    root = ET.Element("testsuites", name="meshkit-chaos native build")
-    suite = ET.SubElement(root, "testsuite", name=to_xml_text(one_line(f"native build of {report.environment}")), skipped="0")
-    suite.extend(cases)
-    counts = {
-        "tests": len(cases),
-        "failures": sum(case.find("failure") is not None for case in cases),
-        "errors": sum(case.find("error") is not None for case in cases),
-    }
-    for element in (suite, root):
-        for name, count in counts.items():
-            element.set(name, str(count))
-        element.set("time", f"{sum(one.seconds for one in report.binaries):.3f}")
-    ET.indent(root)
-    document: bytes = ET.tostring(root, encoding="utf-8", xml_declaration=True)
-    return document + b"\n"
-
-
-def _binary_cases(report: BuildReport) -> Iterator[ET.Element]:
-    """Yield a JUnit test case for each binary, or one error case if there is no binary."""
     classname = qualify_classname("native build", environment=report.environment)
-    for binary in report.binaries:
-        case = ET.Element(
-            "testcase", classname=classname, name=to_xml_text(one_line(binary.name)), time=f"{binary.seconds:.3f}"
-        )
-        if not binary.ok:
-            text = to_xml_text("\n".join(map(one_line, binary.problems or ("verification failed for an unknown reason",))))
-            failure = ET.SubElement(case, "failure", message=text.partition("\n")[0], type="native build failed")
-            failure.text = text
-        elif binary.facts is not None:
-            ET.SubElement(case, "system-out").text = to_xml_text("\n".join(map(one_line, binary.facts.evidence)))
-        yield case
-    if not report.binaries:
-        case = ET.Element("testcase", classname=classname, name="binaries", time="0.000")
-        ET.SubElement(case, "error", message="no binary was built or verified", type="nothing was built")
-        yield case
+    cases = [_binary_case(binary, classname) for binary in report.binaries]
+    if not cases:
+        problem = CaseProblem(kind="error", type="nothing was built", message="no binary was built or verified")
+        cases = [Case(classname=classname, name="binaries", problem=problem)]
+    return render_junit("meshkit-chaos native build", [Suite(name=f"native build of {report.environment}", cases=cases)])
+
+
+def _binary_case(binary: BuiltBinary, classname: str) -> Case:
+    problem, evidence = None, ""
+    if not binary.ok:
+        reasons = [one_line(reason) for reason in binary.problems] or ["verification failed for an unknown reason"]
+        problem = CaseProblem(kind="failure", type="native build failed", message=reasons[0], text="\n".join(reasons))
+    elif binary.facts is not None:
+        evidence = "\n".join(map(one_line, binary.facts.evidence))
+    return Case(classname=classname, name=binary.name, seconds=binary.seconds, problem=problem, output=evidence)
 
 
 def format_binary_differences(differences: Iterable[Difference]) -> str:

@@ -1,10 +1,13 @@
-"""Time and value axes for charts: the mapping of data to positions, and ticks at round numbers."""
+"""Time and value axes for charts: the mapping of data to positions, ticks at round numbers, and their SVG."""
 
 from __future__ import annotations
 
 import math
 from dataclasses import dataclass
 
+from markupsafe import Markup
+
+from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.shared_labels_and_formats import format_number
 
 
@@ -93,3 +96,33 @@ def fit_value_axis(values: tuple[float, ...], *, top: float, bottom: float) -> V
         low, high = (low - spread, high + spread) if low else (0.0, 1.0)
     margin = (high - low) * 0.08
     return ValueAxis(low=low - margin, high=high + margin, top=top, bottom=bottom)
+
+
+def draw_time_grid(axis: TimeAxis, *, top: float, bottom: float) -> list[Markup]:
+    return [svg_elements.vertical_line(axis.at(time), top=top, bottom=bottom, class_="grid") for time, _ in axis.ticks()]
+
+
+def draw_grid(axis: TimeAxis, scale: ValueAxis, *, unit: str = "") -> list[Markup]:
+    """Draw the grid lines of both axes, and the labels of the value axis."""
+    parts = draw_time_grid(axis, top=scale.top, bottom=scale.bottom)
+    for value, label in scale.ticks():
+        y = scale.at(value)
+        parts.append(svg_elements.horizontal_line(0, 100, y=y, class_="grid"))
+        parts.append(svg_elements.text(label + unit, x=0, y=round(y + 4, 1), dx=-7, anchor="end", class_="tick"))
+    return parts
+
+
+def draw_time_labels(axis: TimeAxis, *, y: float) -> list[Markup]:
+    """Draw the tick labels of a time axis at height ``y``, keeping the outer ones inside the chart."""
+    labels = []
+    for index, (time, label) in enumerate(axis.ticks()):
+        x = axis.at(time)
+        anchor = "start" if x < 3 else "end" if x > 97 else "middle"
+        labels.append(svg_elements.text(label, x=x, y=y, anchor=anchor, class_="tick minor" if index % 2 else "tick"))
+    return labels
+
+
+def draw_period(axis: TimeAxis, start: int, end: int, *, y: float, height: float, class_: str, title: str = "") -> Markup:
+    """Draw a rectangle that spans the time from ``start`` to ``end``."""
+    x = axis.at(start)
+    return svg_elements.rect(x, axis.at(end) - x, y=y, height=height, class_=class_, title=title)

@@ -7,10 +7,11 @@ its measured time and its limit, followed by the report paths. Control character
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import Final
+
+from rich.cells import cell_len
 
 from meshkit_chaos.faults import lever_name
 from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
@@ -209,9 +210,9 @@ def _format_table(rows: Iterable[_Row], *, width: int, colour: bool) -> list[str
     all_rows = list(rows)
     if not all_rows:
         return []
-    word_width = max(_display_width(word) for _, word, *_ in all_rows)
-    took_width = max(_display_width(took) for *_, took, _, _ in all_rows)
-    longest = max(_display_width(name) for _, _, name, *_ in all_rows)
+    word_width = max(cell_len(word) for _, word, *_ in all_rows)
+    took_width = max(cell_len(took) for *_, took, _, _ in all_rows)
+    longest = max(cell_len(name) for _, _, name, *_ in all_rows)
     name_width = min(longest, width - word_width - took_width - 6)
     if name_width < min(longest, _MIN_NAME_WIDTH):  # too narrow: move the time below, with the reason
         all_rows = [(*row[:3], "", "; ".join(part for part in row[3:5] if part), row[5]) for row in all_rows]
@@ -227,7 +228,7 @@ def _format_row(row: _Row, *, widths: tuple[int, int, int], width: int, colour: 
     head = f"{VERDICT_SYMBOLS[verdict]} {_pad(word, widths[0])}"
     rest = f"{_pad(_truncate(name, widths[1]), widths[1])}  {_pad(took, widths[2])}".rstrip()
     beside = f"{_pad(rest, widths[1] + 2 + widths[2])}  {reason}".rstrip()
-    fits = _display_width(head) + 2 + _display_width(beside) <= width
+    fits = cell_len(head) + 2 + cell_len(beside) <= width
     line = f"{_colourise(head, verdict if colour else None)}  {beside if fits else rest}"
     below = [] if fits else _wrap(reason, width=width, indent=" " * 4)
     paragraphs = [f"hint: {hint}", *others] if hint else others
@@ -244,7 +245,7 @@ def _wrap(text: str, *, width: int, indent: str = "", verdict: VerdictName | Non
     lines, current = [], ""
     for word in _split_words(text, width - len(indent)):
         longer = f"{current} {word}" if current else word
-        if _display_width(longer) > width - len(indent):
+        if cell_len(longer) > width - len(indent):
             lines.append(current)
             longer = word
         current = longer
@@ -255,33 +256,21 @@ def _wrap(text: str, *, width: int, indent: str = "", verdict: VerdictName | Non
 def _split_words(text: str, width: int) -> Iterable[str]:
     """Split text into pieces of at most ``width`` columns: words, backtick spans, or parts of overlong words."""
     whole = (piece.split() for piece in _QUOTED_OR_WORD.findall(text))
-    pieces = ([" ".join(words)] if _display_width(" ".join(words)) <= width else words for words in whole)
+    pieces = ([" ".join(words)] if cell_len(" ".join(words)) <= width else words for words in whole)
     for word in chain.from_iterable(pieces):
         rest = word
-        while _display_width(rest) > width:
+        while cell_len(rest) > width:
             head = _take_prefix(rest, width)
             yield head
             rest = rest[len(head) :]
         yield rest
 
 
-def _display_width(text: str) -> int:
-    """Return the number of terminal columns that a text occupies."""
-    return sum(_char_width(character) for character in text)
-
-
-def _char_width(character: str) -> int:
-    """Return the number of terminal columns that a character occupies: 0, 1 or 2."""
-    if unicodedata.category(character) in ("Mn", "Me", "Cf"):
-        return 0
-    return 2 if unicodedata.east_asian_width(character) in ("W", "F") else 1
-
-
 def _take_prefix(text: str, width: int) -> str:
     """Return the longest prefix of a text that fits ``width`` terminal columns, but at least one character."""
     used = 0
     for index, character in enumerate(text):
-        used += _char_width(character)
+        used += cell_len(character)
         if used > width:
             return text[: max(index, 1)]
     return text
@@ -289,9 +278,9 @@ def _take_prefix(text: str, width: int) -> str:
 
 def _truncate(text: str, width: int) -> str:
     """Shorten text to ``width`` terminal columns, ending in an ellipsis if it was cut."""
-    return text if _display_width(text) <= width else _take_prefix(text, width - 1) + "…"
+    return text if cell_len(text) <= width else _take_prefix(text, width - 1) + "…"
 
 
 def _pad(text: str, width: int) -> str:
     """Pad text with spaces on the right to ``width`` terminal columns."""
-    return text + " " * max(width - _display_width(text), 0)
+    return text + " " * max(width - cell_len(text), 0)

@@ -12,7 +12,7 @@ from meshkit_chaos.history.injection_window_grouping import describe_offsets
 from meshkit_chaos.history.result_comparison import ComparisonSide, ObjectiveDifference
 from meshkit_chaos.report.shared_labels_and_formats import VERDICT_SYMBOLS, format_subject
 from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
-from meshkit_chaos.text_formatting import format_count, format_duration, format_interval, format_lower_bound
+from meshkit_chaos.text_formatting import format_count, format_duration, format_interval, format_lower_bound, format_table
 
 _BAR_WIDTH: Final = 32
 _SPARK_CHARS: Final = "▁▂▃▄▅▆▇█"
@@ -31,10 +31,8 @@ def format_time_range(lo: int | None, hi: int | None) -> str:
 
 
 def align_columns(rows: Sequence[Sequence[str]]) -> list[str]:
-    """Format rows of cells as lines with aligned columns and no trailing spaces."""
-    safe = [tuple(map(_sanitise, row)) for row in rows]
-    widths = [max(map(len, column)) for column in zip(*safe, strict=True)]
-    return ["  ".join(cell.ljust(width) for cell, width in zip(row, widths, strict=True)).rstrip() for row in safe]
+    """Format rows of untrusted cells as the lines of a table."""
+    return format_table([tuple(map(_sanitise, row)) for row in rows])
 
 
 def _sanitise(text: str) -> str:

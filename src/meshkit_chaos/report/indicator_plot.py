@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report import svg_elements
-from meshkit_chaos.report.chart_axes import TimeAxis, ValueAxis, fit_value_axis
+from meshkit_chaos.report.chart_axes import TimeAxis, ValueAxis, draw_grid, draw_period, draw_time_labels, fit_value_axis
 from meshkit_chaos.report.event_descriptions import format_offset
 from meshkit_chaos.report.plot_downsampling import (
     StatePeriod,
@@ -65,15 +65,22 @@ def draw_indicator(
     scale = fit_value_axis((*values, *_threshold_bounds(plot.band)), top=top, bottom=bottom)
     shades = simplify_periods(find_state_periods(plot.points), axis)
     return svg_elements.drawing(
-        *(_draw_fault_shade(axis, window, top=top, bottom=bottom) for window in windows),
-        *_draw_grid(axis, scale),
+        *(
+            draw_period(axis, *window, y=top, height=_BODY_HEIGHT, class_="in-force", title="a fault is active")
+            for window in windows
+        ),
+        *draw_grid(axis, scale),
         *_draw_threshold(plot.band, scale),
-        *(_draw_state_shade(axis, period, top=top, bottom=bottom) for period in shades if period.state != "good"),
+        *(_draw_state_shade(axis, period, top=top) for period in shades if period.state != "good"),
         _draw_step_line(segments, axis=axis, scale=scale),
         *(_draw_ribbon(axis, period, y=bottom + 4) for period in shades),
         *(part for row, mark in enumerate(marks) for part in _draw_objective(axis, mark, row=row, bottom=bottom)),
         *draw_time_labels(axis, y=bottom + _RIBBON_HEIGHT + 16),
-        *(() if shades else _draw_no_data((top + bottom) / 2)),
+        *(
+            ()
+            if shades
+            else [svg_elements.text("no data in this period", x=50, y=(top + bottom) / 2, anchor="middle", class_="nothing")]
+        ),
         height=bottom + _RIBBON_HEIGHT + _TICK_AREA_HEIGHT,
         label=describe_plot(plot, axis=axis),
         class_=class_,
@@ -96,32 +103,6 @@ def describe_plot(plot: Plot, *, axis: TimeAxis) -> str:
 def _threshold_bounds(threshold: Band) -> tuple[float, ...]:
     """Return the one or two boundary values of an indicator's threshold."""
     return (threshold.value,) if threshold.upper is None else (threshold.value, threshold.upper)
-
-
-def _draw_grid(axis: TimeAxis, scale: ValueAxis) -> list[Markup]:
-    """Draw the SVG grid lines of the chart, and the labels of its value axis."""
-    lines = [svg_elements.vertical_line(axis.at(t), top=scale.top, bottom=scale.bottom, class_="grid") for t, _ in axis.ticks()]
-    for value, label in scale.ticks():
-        y = scale.at(value)
-        lines.append(svg_elements.horizontal_line(0, 100, y=y, class_="grid"))
-        lines.append(svg_elements.text(label, x=0, y=round(y + 4, 1), dx=-7, anchor="end", class_="tick"))
-    return lines
-
-
-def draw_time_labels(axis: TimeAxis, *, y: float) -> list[Markup]:
-    """Draw the SVG tick labels of a time axis at height ``y``, keeping the outer ones inside the chart."""
-    labels = axis.ticks()
-    return [
-        svg_elements.text(
-            label, x=axis.at(t), y=y, anchor=_text_anchor(axis.at(t)), class_="tick" + (" minor" if index % 2 else "")
-        )
-        for index, (t, label) in enumerate(labels)
-    ]
-
-
-def _text_anchor(x: float) -> str:
-    """Return the SVG text anchor that keeps a label at ``x`` percent inside the chart."""
-    return "start" if x < 3 else "end" if x > 97 else "middle"
 
 
 def _draw_threshold(threshold: Band, scale: ValueAxis) -> list[Markup]:
@@ -149,21 +130,10 @@ def _draw_threshold(threshold: Band, scale: ValueAxis) -> list[Markup]:
     ]
 
 
-def _draw_state_shade(axis: TimeAxis, period: StatePeriod, *, top: float, bottom: float) -> Markup:
+def _draw_state_shade(axis: TimeAxis, period: StatePeriod, *, top: float) -> Markup:
     """Draw the shaded background for a period in which the indicator was bad or unknown."""
-    x = axis.at(period.start)
     title = f"{period.state} from {format_offset(period.start, axis.zero)} to {format_offset(period.end, axis.zero)}"
-    return svg_elements.rect(
-        x, axis.at(period.end) - x, y=top, height=bottom - top, class_=f"shade {period.state}", title=title
-    )
-
-
-def _draw_fault_shade(axis: TimeAxis, window: tuple[int, int], *, top: float, bottom: float) -> Markup:
-    """Draw the shaded background for a period in which a fault was active."""
-    x = axis.at(window[0])
-    return svg_elements.rect(
-        x, axis.at(window[1]) - x, y=top, height=bottom - top, class_="in-force", title="a fault is active"
-    )
+    return draw_period(axis, period.start, period.end, y=top, height=_BODY_HEIGHT, class_=f"shade {period.state}", title=title)
 
 
 def _draw_ribbon(axis: TimeAxis, period: StatePeriod, *, y: float) -> Markup:
@@ -171,10 +141,9 @@ def _draw_ribbon(axis: TimeAxis, period: StatePeriod, *, y: float) -> Markup:
 
     The strip is thin for good, thick for bad and hatched for unknown, so that it does not rely on colour.
     """
-    x = axis.at(period.start)
     thickness = 2 if period.state == "good" else 8
-    return svg_elements.rect(
-        x, axis.at(period.end) - x, y=y + (8 - thickness) / 2, height=thickness, class_=f"ribbon {period.state}"
+    return draw_period(
+        axis, period.start, period.end, y=y + (8 - thickness) / 2, height=thickness, class_=f"ribbon {period.state}"
     )
 
 
@@ -279,8 +248,3 @@ def _draw_objective_label(axis: TimeAxis, mark: PlotMark, *, y: float, hi: float
             "text", label, x=svg_elements.percent(x), y=y + 4, dx=dx, text_anchor=anchor, class_=f"mark-label {mark.verdict}"
         )
     ]
-
-
-def _draw_no_data(y: float) -> list[Markup]:
-    """Draw the "no data in this period" label at height ``y``."""
-    return [svg_elements.text("no data in this period", x=50, y=y, anchor="middle", class_="nothing")]

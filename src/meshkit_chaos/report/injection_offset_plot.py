@@ -14,8 +14,7 @@ from markupsafe import Markup
 
 from meshkit_chaos.judge.verdict_and_finding_types import Strike, Strikes
 from meshkit_chaos.report import svg_elements
-from meshkit_chaos.report.chart_axes import TimeAxis, ValueAxis
-from meshkit_chaos.report.indicator_plot import draw_time_labels
+from meshkit_chaos.report.chart_axes import TimeAxis, ValueAxis, draw_grid, draw_period, draw_time_labels
 from meshkit_chaos.text_formatting import format_duration, format_measured_time
 
 _TOP: Final = 8
@@ -38,18 +37,17 @@ def plot_injection_offsets(injections: Strikes) -> Markup | None:
     axis = TimeAxis(start=0, end=injections.window, zero=0)
     scale = ValueAxis(low=0, high=longest * _HEADROOM / 1e9, top=_TOP, bottom=_BOTTOM)
     due = scale.at(injections.limit / 1e9)
-    missed = [axis.at(moment) for moment in injections.missed]
     return svg_elements.drawing(
         svg_elements.rect(0, 100, y=_TOP, height=round(due - _TOP, 1), class_="beyond"),
-        svg_elements.rect(
-            missed[0],
-            missed[1] - missed[0],
+        draw_period(
+            axis,
+            *injections.missed,
             y=_TOP,
             height=_BOTTOM - _TOP,
             class_="missed",
             title=f"untested offsets from {format_duration(injections.missed[0])} to {format_duration(injections.missed[1])}",
         ),
-        *_draw_grid(axis, scale),
+        *draw_grid(axis, scale, unit=" s"),
         svg_elements.horizontal_line(0, 100, y=round(due, 1), class_="due"),
         *_draw_connectors(measured, axis=axis, scale=scale),
         *(_draw_injection(injection, axis=axis, scale=scale) for injection in measured),
@@ -58,16 +56,6 @@ def plot_injection_offsets(injections: Strikes) -> Markup | None:
         label=f"Recovery time by injection offset: {injections.sentence}.",
         class_="plot moments",
     )
-
-
-def _draw_grid(axis: TimeAxis, scale: ValueAxis) -> Iterator[Markup]:
-    """Yield the SVG grid lines of the chart, and the labels of its value axis."""
-    for moment, _ in axis.ticks():
-        yield svg_elements.vertical_line(axis.at(moment), top=_TOP, bottom=_BOTTOM, class_="grid")
-    for value, label in scale.ticks():
-        y = round(scale.at(value), 1)
-        yield svg_elements.horizontal_line(0, 100, y=y, class_="grid")
-        yield svg_elements.text(f"{label} s", x=0, y=y + 4, dx=-7, anchor="end", class_="tick")
 
 
 def _draw_connectors(injections: list[Strike], *, axis: TimeAxis, scale: ValueAxis) -> Iterator[Markup]:

@@ -1,8 +1,8 @@
 """An invocation's results as JUnit XML, with one suite per scenario and one case per objective.
 
-Further cases cover assumptions, the outcome and the environment. Nothing is ever ``<skipped>``, because CI systems treat that
-as harmless: a missed objective is a ``<failure>``, and anything else that is not a pass is an ``<error>``. Names contain no
-measured values, so CI can track a case over time. The suite of a scenario that did not pass has at least one failure or error.
+Further cases cover assumptions, the outcome and the environment. A missed objective is a ``<failure>``, and anything else that
+is not a pass is an ``<error>``. Names contain no measured values, so CI can track a case over time. The suite of a scenario
+that did not pass has at least one failure or error.
 
 CI systems identify a case by ``classname`` and ``name``. The classname therefore includes the environment class and the
 cluster, so that a pass in one place cannot replace a failure in another. Suite and case names are the same everywhere.
@@ -10,10 +10,8 @@ cluster, so that a pass in one place cannot replace a failure in another. Suite 
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping
 from typing import Final
-from xml.etree import ElementTree as ET
 
 from msgspec import Struct
 
@@ -26,6 +24,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import (
     VerdictName,
     worst_verdict,
 )
+from meshkit_chaos.report.junit_writer import Case, CaseProblem, Suite, qualify_classname, render_junit
 from meshkit_chaos.report.shared_labels_and_formats import (
     ENVIRONMENT_STATES,
     OUTCOME_LABELS,
@@ -35,11 +34,10 @@ from meshkit_chaos.report.shared_labels_and_formats import (
     format_measurement,
     format_subject,
 )
-from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
+from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.run_journal.executable_info import is_simulated
 from meshkit_chaos.text_formatting import format_count
 
-_XML_ILLEGAL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\ud800-\udfff\ufffe\uffff]")
 _FAILURE_TYPES: Final[dict[VerdictName, str]] = {
     "fail": "objective missed",
     "inconclusive": "inconclusive",
@@ -48,8 +46,8 @@ _FAILURE_TYPES: Final[dict[VerdictName, str]] = {
 }
 
 
-class _Case(Struct, frozen=True, kw_only=True):
-    """A JUnit test case. ``headline`` is the message of its failure or error, and ``details`` is the text below that."""
+class _Result(Struct, frozen=True, kw_only=True):
+    """The result of one case. ``headline`` is the message of its failure or error, and ``details`` is the text below that."""
 
     name: str
     verdict: VerdictName
@@ -58,33 +56,17 @@ class _Case(Struct, frozen=True, kw_only=True):
     seconds: float = 0.0
 
 
-def to_xml_text(text: str) -> str:
-    """Escape or replace the characters that XML does not allow."""
-    return _XML_ILLEGAL.sub("\ufffd", escape_unprintable(text))
-
-
-def qualify_classname(classname: str, *, environment: str = "", cluster: str = "") -> str:
-    """Append where a case ran, if known, to its classname: ``leader-killed [etcd-lab-1f0c22ab, cluster=eu-1]``."""
-    place = ", ".join(part for part in (environment, cluster and f"cluster={cluster}") if part)
-    return to_xml_text(one_line(f"{classname} [{place}]" if place else classname))
-
-
 def junit_xml(invocation: InvocationVerdict, *, durations: Mapping[str, float] | None = None) -> bytes:
     """Render an invocation's results as UTF-8 JUnit XML. ``durations``: seconds by run id, for the time attributes."""
     times = durations or {}
-    root = ET.Element("testsuites", name="meshkit-chaos")
+    suites = []
     for repetition in _all_scenarios(invocation):
         runs = tuple(run for run in invocation.runs if run.scenario == repetition.scenario)
-        root.append(_scenario_suite(repetition, runs=runs, times=times, invocation=invocation))
-    extra = _invocation_cases(invocation, root)
-    if extra:
-        root.append(_invocation_suite(extra, classname=_classname("invocation", runs=(), invocation=invocation)))
-    for count in ("tests", "failures", "errors"):
-        root.set(count, str(sum(int(suite.get(count, "0")) for suite in root)))
-    root.set("time", f"{sum(float(suite.get('time', '0')) for suite in root):.3f}")
-    ET.indent(root)
-    document: bytes = ET.tostring(root, encoding="utf-8", xml_declaration=True)
-    return document + b"\n"
+        suites.append(_scenario_suite(repetition, runs=runs, times=times, invocation=invocation))
+    if extra := _invocation_cases(invocation, suites):
+        classname = _classname("invocation", runs=(), invocation=invocation)
+        suites.append(Suite(name="invocation", cases=[_to_junit_case(case, classname=classname) for case in extra]))
+    return render_junit("meshkit-chaos", suites)
 
 
 def _all_scenarios(invocation: InvocationVerdict) -> tuple[Repetition, ...]:
@@ -104,20 +86,22 @@ def _all_scenarios(invocation: InvocationVerdict) -> tuple[Repetition, ...]:
     return (*invocation.scenarios, *unannounced)
 
 
-def _invocation_cases(invocation: InvocationVerdict, root: ET.Element) -> tuple[_Case, ...]:
-    """Return a JUnit case for an overall problem that no scenario's suite in ``root`` shows, if there is one.
+def _invocation_cases(invocation: InvocationVerdict, suites: list[Suite]) -> tuple[_Result, ...]:
+    """Return a JUnit case for an overall problem that no scenario's suite shows, if there is one.
 
     The problem is that there are no results, that the environment was not restored, or that the overall verdict is not a pass.
     """
-    if not len(root):
+    if not suites:
         return (
-            _Case(name="nothing was judged", verdict="inconclusive", headline=f"nothing was evaluated: {invocation.sentence}"),
+            _Result(
+                name="nothing was judged", verdict="inconclusive", headline=f"nothing was evaluated: {invocation.sentence}"
+            ),
         )
-    has_problem = any(int(suite.get("failures", "0")) + int(suite.get("errors", "0")) for suite in root)
+    has_problem = any(case.problem for suite in suites for case in suite.cases)
     if invocation.environment == "dirty" and not has_problem:
-        return (_Case(name="environment", verdict="invalid", headline=f"environment {ENVIRONMENT_STATES['dirty']}"),)
+        return (_Result(name="environment", verdict="invalid", headline=f"environment {ENVIRONMENT_STATES['dirty']}"),)
     if invocation.verdict != "pass" and not has_problem:
-        return (_Case(name="verdict", verdict=invocation.verdict, headline=invocation.sentence),)
+        return (_Result(name="verdict", verdict=invocation.verdict, headline=invocation.sentence),)
     return ()
 
 
@@ -130,20 +114,10 @@ def _classname(name: str, *, runs: tuple[Verdict, ...], invocation: InvocationVe
     return qualify_classname(name, environment=environment, cluster=invocation.subject.get("cluster", ""))
 
 
-def _invocation_suite(cases: tuple[_Case, ...], *, classname: str) -> ET.Element:
-    """Build the JUnit suite for the cases that concern the whole ``run`` command rather than one scenario."""
-    suite = ET.Element("testsuite", name="invocation")
-    for case in cases:
-        suite.append(_case_element(case, classname=classname))
-    return _add_totals(suite)
-
-
 def _scenario_suite(
     repetition: Repetition, *, runs: tuple[Verdict, ...], times: Mapping[str, float], invocation: InvocationVerdict
-) -> ET.Element:
+) -> Suite:
     """Build a scenario's JUnit suite, with cases for its findings, missing runs, outcome and environment."""
-    suite = ET.Element("testsuite", name=to_xml_text(one_line(repetition.scenario)))
-    suite.append(_build_properties(repetition, runs=runs, invocation=invocation))
     cases = (
         *_finding_cases(repetition, runs),
         *_missing_run_cases(repetition, runs),
@@ -151,29 +125,19 @@ def _scenario_suite(
         *_environment_case(runs),
     )
     if repetition.verdict != "pass" and all(case.verdict == "pass" for case in cases):
-        cases = (*cases, _Case(name="verdict", verdict=repetition.verdict, headline=repetition.sentence))
+        cases = (*cases, _Result(name="verdict", verdict=repetition.verdict, headline=repetition.sentence))
     classname = _classname(repetition.scenario, runs=runs, invocation=invocation)
-    for case in cases:
-        suite.append(_case_element(case, classname=classname))
-    out = ET.SubElement(suite, "system-out")
     covered = (repetition.struck.sentence,) if repetition.struck is not None else ()
-    out.text = to_xml_text("\n".join((repetition.sentence, *covered, *_informational_lines(runs))))
-    return _add_totals(suite)
+    return Suite(
+        name=repetition.scenario,
+        cases=[_to_junit_case(case, classname=classname) for case in cases],
+        properties=_build_properties(repetition, runs=runs, invocation=invocation),
+        output="\n".join((repetition.sentence, *covered, *_informational_lines(runs))),
+    )
 
 
-def _add_totals(suite: ET.Element) -> ET.Element:
-    """Set the test, failure and error counts and the total time on a JUnit suite, and return the suite."""
-    cases = suite.findall("testcase")
-    suite.set("tests", str(len(cases)))
-    suite.set("failures", str(len(suite.findall("testcase/failure"))))
-    suite.set("errors", str(len(suite.findall("testcase/error"))))
-    suite.set("skipped", "0")
-    suite.set("time", f"{sum(float(case.get('time', '0')) for case in cases):.3f}")
-    return suite
-
-
-def _build_properties(repetition: Repetition, *, runs: tuple[Verdict, ...], invocation: InvocationVerdict) -> ET.Element:
-    """Build a scenario's JUnit ``<properties>`` element from its verdict, without absolute paths or secrets."""
+def _build_properties(repetition: Repetition, *, runs: tuple[Verdict, ...], invocation: InvocationVerdict) -> dict[str, str]:
+    """Return the properties of a scenario's suite, without absolute paths or secrets."""
     values = {
         "title": repetition.title,
         "verdict": repetition.verdict,
@@ -189,16 +153,13 @@ def _build_properties(repetition: Repetition, *, runs: tuple[Verdict, ...], invo
         values["simulated"] = "yes"
     if invocation.what_if:
         values["what-if"] = "evaluated with different thresholds than the recorded ones"
-    holder = ET.Element("properties")
-    for name, value in values.items():
-        ET.SubElement(holder, "property", name=name, value=to_xml_text(one_line(value)))
-    return holder
+    return values
 
 
 def _case_name(finding: Finding) -> str:
     """Return the JUnit case name for a finding, such as "objective: one-leader"."""
     own = finding.id if finding.id not in ("", finding.about) else ""
-    return to_xml_text(one_line(f"{finding.about}: {own}" if own else finding.about))
+    return one_line(f"{finding.about}: {own}" if own else finding.about)
 
 
 def _informational_lines(runs: Iterable[Verdict]) -> list[str]:
@@ -211,7 +172,7 @@ def _informational_lines(runs: Iterable[Verdict]) -> list[str]:
     ]
 
 
-def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
+def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Result, ...]:
     """Return one JUnit case for each objective and each validity check (assumption) of a scenario, across all its runs.
 
     An indicator that had not recovered after the rollback, and an objective without a result, get a case too.
@@ -224,15 +185,15 @@ def _finding_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_
                 grouped.setdefault(_case_name(finding), []).append((run, finding))
     cases = [_finding_case(name, repetition=repetition, findings=found) for name, found in grouped.items()]
     for objective, verdict in repetition.objectives.items():
-        name = to_xml_text(one_line(f"objective: {objective}"))
+        name = one_line(f"objective: {objective}")
         if name not in grouped:
             result: VerdictName = worst_verdict((verdict, "inconclusive"))
-            cases.append(_Case(name=name, verdict=result, headline=f"{objective}: no run has a finding about this objective"))
+            cases.append(_Result(name=name, verdict=result, headline=f"{objective}: no run has a finding about this objective"))
             grouped[name] = []
     return tuple(cases)
 
 
-def _finding_case(name: str, *, repetition: Repetition, findings: list[tuple[Verdict, Finding]]) -> _Case:
+def _finding_case(name: str, *, repetition: Repetition, findings: list[tuple[Verdict, Finding]]) -> _Result:
     """Combine the results of all runs for one objective or validity check (assumption) into one JUnit case.
 
     The verdict comes from the scenario's rules for repeated runs if they cover the finding, and is otherwise the worst of the
@@ -250,7 +211,7 @@ def _finding_case(name: str, *, repetition: Repetition, findings: list[tuple[Ver
         deciding = next((explain_run_verdict(run) for run, _ in findings if run.verdict == combined), repetition.sentence)
         sentence = f"{identity} is {combined}: {deciding}"
     headline = sentence if len(findings) == 1 else f"{sentence} ({_format_tally(findings)})"
-    return _Case(name=name, verdict=combined, headline=headline, details=tuple(_repeat_line(*pair) for pair in findings))
+    return _Result(name=name, verdict=combined, headline=headline, details=tuple(_repeat_line(*pair) for pair in findings))
 
 
 def _format_tally(findings: list[tuple[Verdict, Finding]]) -> str:
@@ -268,17 +229,17 @@ def _repeat_line(run: Verdict, finding: Finding) -> str:
     return one_line(f"repeat {run.repeat} (run {run.run}): {finding.verdict}{measured}: {finding.sentence}{hint}{evidence}")
 
 
-def _missing_run_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
+def _missing_run_cases(repetition: Repetition, runs: tuple[Verdict, ...]) -> tuple[_Result, ...]:
     """Return a JUnit error case if any scheduled run of the scenario has no result."""
     finished = {run.run for run in runs}
     missing = [name for name in repetition.runs if name not in finished]
     if not missing:
         return ()
     headline = f"{format_count(len(missing), 'scheduled run')} without a result: {', '.join(missing)}"
-    return (_Case(name="announced runs", verdict="inconclusive", headline=headline),)
+    return (_Result(name="announced runs", verdict="inconclusive", headline=headline),)
 
 
-def _outcome_case(repetition: Repetition, *, runs: tuple[Verdict, ...], times: Mapping[str, float]) -> _Case:
+def _outcome_case(repetition: Repetition, *, runs: tuple[Verdict, ...], times: Mapping[str, float]) -> _Result:
     """Return the JUnit case that shows whether a scenario's runs completed.
 
     It carries the runs' total time, because the other cases are evaluated afterwards and take none.
@@ -286,22 +247,22 @@ def _outcome_case(repetition: Repetition, *, runs: tuple[Verdict, ...], times: M
     took = sum(times.get(run.run, 0.0) for run in runs)
     if not runs:
         verdict = worst_verdict((repetition.verdict, "inconclusive"))
-        return _Case(name="outcome", verdict=verdict, headline=f"no run has a result: {repetition.sentence}")
+        return _Result(name="outcome", verdict=verdict, headline=f"no run has a result: {repetition.sentence}")
     broken = [run for run in runs if run.outcome != "completed"]
     details = tuple(
         one_line(f"repeat {run.repeat} (run {run.run}): {OUTCOME_LABELS[run.outcome]}; {explain_run_verdict(run)}")
         for run in runs
     )
     if not broken or repetition.verdict == "pass":
-        return _Case(name="outcome", verdict="pass", headline="", details=details, seconds=took)
+        return _Result(name="outcome", verdict="pass", headline="", details=details, seconds=took)
     first = broken[0]
     verdict = "not-run" if first.outcome == "not-run" else worst_verdict((first.verdict, "inconclusive"))
     verdict = "inconclusive" if verdict == "fail" else verdict
     headline = f"{OUTCOME_LABELS[first.outcome]}: {explain_run_verdict(first)}"
-    return _Case(name="outcome", verdict=verdict, headline=headline, details=details, seconds=took)
+    return _Result(name="outcome", verdict=verdict, headline=headline, details=details, seconds=took)
 
 
-def _environment_case(runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
+def _environment_case(runs: tuple[Verdict, ...]) -> tuple[_Result, ...]:
     """Return the JUnit case for the environment's final state, or none if there are no runs.
 
     A dirty or unverified environment is an error, even if all objectives passed.
@@ -312,26 +273,25 @@ def _environment_case(runs: tuple[Verdict, ...]) -> tuple[_Case, ...]:
             sentences = [f.sentence for run in runs for f in run.findings if f.about == "environment" and f.verdict != "pass"]
             verdict: VerdictName = "invalid" if state == "dirty" else "inconclusive"
             return (
-                _Case(
+                _Result(
                     name="environment",
                     verdict=verdict,
                     headline="; ".join((ENVIRONMENT_STATES[state], *dict.fromkeys(sentences))),
                 ),
             )
     details = tuple(ENVIRONMENT_STATES[state] for state in states)
-    return (_Case(name="environment", verdict="pass", headline="", details=details),) if runs else ()
+    return (_Result(name="environment", verdict="pass", headline="", details=details),) if runs else ()
 
 
-def _case_element(case: _Case, *, classname: str) -> ET.Element:
-    """Convert a case to a ``<testcase>`` element, with a ``<failure>`` or ``<error>`` unless it passed."""
-    element = ET.Element("testcase", classname=classname, name=case.name, time=f"{max(case.seconds, 0.0):.3f}")
-    body = to_xml_text("\n".join(case.details))
+def _to_junit_case(case: _Result, *, classname: str) -> Case:
+    details, seconds = "\n".join(case.details), max(case.seconds, 0.0)
     if case.verdict == "pass":
-        if body:
-            ET.SubElement(element, "system-out").text = body
-        return element
-    headline = to_xml_text(one_line(case.headline)) or VERDICT_MEANINGS[case.verdict]
-    kind = "failure" if case.verdict == "fail" else "error"
-    problem = ET.SubElement(element, kind, message=headline, type=_FAILURE_TYPES[case.verdict])
-    problem.text = f"{headline}\n{body}" if body else headline
-    return element
+        return Case(classname=classname, name=case.name, seconds=seconds, output=details)
+    headline = one_line(case.headline) or VERDICT_MEANINGS[case.verdict]
+    problem = CaseProblem(
+        kind="failure" if case.verdict == "fail" else "error",
+        type=_FAILURE_TYPES[case.verdict],
+        message=headline,
+        text=f"{headline}\n{details}" if details else headline,
+    )
+    return Case(classname=classname, name=case.name, seconds=seconds, problem=problem)

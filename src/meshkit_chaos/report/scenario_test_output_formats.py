@@ -8,15 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Any
-from xml.etree import ElementTree as ET
 
 from msgspec import Struct
 
 from meshkit_chaos.campaign.scenario_test_runner import ScenarioTestResult, UntestedObjective, deciding_sentence
 from meshkit_chaos.campaign.simulated_injection_time_sweep import OffsetSweep
 from meshkit_chaos.json_codec import to_plain_data
-from meshkit_chaos.report.junit import to_xml_text
-from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
+from meshkit_chaos.report.junit_writer import Case, CaseProblem, Suite, render_junit
+from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.text_formatting import format_count
 
 _UNTESTED_SUITE = "objectives that no test makes fail"
@@ -41,15 +40,15 @@ def format_test_results(report: ScenarioTestReport) -> str:
     """Format scenario test results as text: each test with its differences, the untested objectives, and a summary."""
     names = [*(result.scenario for result in report.results), *(found.scenario for found in report.untested)]
     width = max(map(len, names), default=0)
-    lines = [_sanitise(report.path)]
+    lines = [one_line(report.path)]
     for result in report.results:
-        lines.append(f"  {'✓' if result.ok else '✗'} {_sanitise(result.scenario):<{width}}  {_sanitise(result.test.name)}")
-        lines += [f"      line {result.test.line}: {_sanitise(difference)}" for difference in result.differences]
-        lines += [f"      {_sanitise(line)}" for line in _describe_sweep(result.sweep)] if result.sweep is not None else []
+        lines.append(f"  {'✓' if result.ok else '✗'} {one_line(result.scenario):<{width}}  {one_line(result.test.name)}")
+        lines += [f"      line {result.test.line}: {one_line(difference)}" for difference in result.differences]
+        lines += [f"      {one_line(line)}" for line in _describe_sweep(result.sweep)] if result.sweep is not None else []
     if report.untested:
         word = "✗" if report.strict else "!"
         lines.append("  No test makes these objectives fail, so they may be unable to fail:")
-        lines += [f"  {word} {_sanitise(found.scenario):<{width}}  {_sanitise(found.objective)}" for found in report.untested]
+        lines += [f"  {word} {one_line(found.scenario):<{width}}  {one_line(found.objective)}" for found in report.untested]
     lines.append(_format_summary(report))
     return "\n".join(lines) + "\n"
 
@@ -123,61 +122,22 @@ def _sweep_to_json(sweep: OffsetSweep) -> dict[str, Any]:
 
 def results_to_junit(reports: tuple[ScenarioTestReport, ...]) -> bytes:
     """Render scenario test results as JUnit XML, with a suite per file, and another for its untested objectives."""
-    root = ET.Element("testsuites", name="meshkit-chaos test")
+    suites = []
     for report in reports:
-        root.append(_build_suite(report.path, list(_result_cases(report))))
-        if report.untested:
-            root.append(_build_suite(f"{report.path}: {_UNTESTED_SUITE}", list(_untested_cases(report))))
-    for count in ("tests", "failures"):
-        root.set(count, str(sum(int(suite.get(count, "0")) for suite in root)))
-    ET.indent(root)
-    document: bytes = ET.tostring(root, encoding="utf-8", xml_declaration=True)
-    return document + b"\n"
+        suites.append(Suite(name=report.path, cases=[_result_case(result, report.path) for result in report.results]))
+        if cases := [_untested_case(untested, strict=report.strict) for untested in report.untested]:
+            suites.append(Suite(name=f"{report.path}: {_UNTESTED_SUITE}", cases=cases))
+    return render_junit("meshkit-chaos test", suites)
 
 
-def _build_suite(name: str, cases: list[ET.Element]) -> ET.Element:
-    """Build a JUnit suite from test cases, with its test and failure counts."""
-    suite = ET.Element("testsuite", name=_xml_attribute(name))
-    suite.extend(cases)
-    suite.set("tests", str(len(cases)))
-    suite.set("failures", str(sum(case.find("failure") is not None for case in cases)))
-    return suite
+def _result_case(result: ScenarioTestResult, path: str) -> Case:
+    problem = None
+    if differences := result.differences:
+        problem = CaseProblem(kind="failure", type="not as expected", message=differences[0], text="\n".join(differences))
+    return Case(classname=result.scenario, name=result.test.name, source=(path, result.test.line), problem=problem)
 
 
-def _result_cases(report: ScenarioTestReport) -> Iterator[ET.Element]:
-    """Yield a JUnit case for each scenario test, which fails if the result differs from the expectation."""
-    for result in report.results:
-        case = ET.Element("testcase", classname=_xml_attribute(result.scenario), name=_xml_attribute(result.test.name))
-        case.set("file", _xml_attribute(report.path))
-        case.set("line", str(result.test.line))
-        if result.differences:
-            failure = ET.SubElement(case, "failure", message=_xml_attribute(result.differences[0]), type="not as expected")
-            failure.text = _xml_text("\n".join(result.differences))
-        yield case
-
-
-def _untested_cases(report: ScenarioTestReport) -> Iterator[ET.Element]:
-    """Yield a JUnit case for each objective that no test makes fail. It is a failure only in strict mode."""
-    for untested in report.untested:
-        case = ET.Element("testcase", classname=_xml_attribute(untested.scenario), name=_xml_attribute(untested.objective))
-        message = "no test makes this objective fail, so it may be unable to fail"
-        if report.strict:
-            ET.SubElement(case, "failure", message=message, type="never failed")
-        else:
-            ET.SubElement(case, "system-out").text = message
-        yield case
-
-
-def _sanitise(text: str) -> str:
-    """Return text as one line without unprintable characters."""
-    return escape_unprintable(one_line(text))
-
-
-def _xml_attribute(text: str) -> str:
-    """Return text as one line that is valid in an XML attribute."""
-    return to_xml_text(one_line(text))
-
-
-def _xml_text(text: str) -> str:
-    """Return text without the characters that XML does not allow, keeping its line breaks."""
-    return to_xml_text(text)
+def _untested_case(untested: UntestedObjective, *, strict: bool) -> Case:
+    message = "no test makes this objective fail, so it may be unable to fail"
+    problem = CaseProblem(kind="failure", type="never failed", message=message) if strict else None
+    return Case(classname=untested.scenario, name=untested.objective, problem=problem, output="" if strict else message)

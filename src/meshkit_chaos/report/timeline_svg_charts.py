@@ -9,9 +9,8 @@ from markupsafe import Markup
 
 from meshkit_chaos.judge.verdict_and_finding_types import Measurement, VerdictName, WitnessOperation
 from meshkit_chaos.report import svg_elements
-from meshkit_chaos.report.chart_axes import TimeAxis
+from meshkit_chaos.report.chart_axes import TimeAxis, draw_period, draw_time_grid, draw_time_labels
 from meshkit_chaos.report.event_descriptions import format_members, format_offset
-from meshkit_chaos.report.indicator_plot import draw_time_labels
 from meshkit_chaos.report.shared_labels_and_formats import format_limit, format_measurement, format_span
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, PhaseSpan
@@ -43,7 +42,7 @@ def draw_timeline(
         )
     ]
     return svg_elements.drawing(
-        *(svg_elements.vertical_line(axis.at(t), top=_PHASE_ROW_HEIGHT, bottom=height, class_="grid") for t, _ in axis.ticks()),
+        *draw_time_grid(axis, top=_PHASE_ROW_HEIGHT, bottom=height),
         *(_draw_phase(span, axis=axis) for span in phases if span.end > axis.start and span.start < axis.end),
         *lanes,
         *(
@@ -140,9 +139,8 @@ def _draw_operation(operation: WitnessOperation, *, axis: TimeAxis, y: float) ->
 
 def _draw_fault_segment(axis: TimeAxis, start: int, end: int, *, y: float, class_: str, title: str) -> Markup:
     """Draw one part of a fault's bar in a run's timeline as an SVG rectangle, with its times in a tooltip."""
-    x = axis.at(start)
     tip = f"{title} from {format_offset(start, axis.zero)} to {format_offset(end, axis.zero)}"
-    return svg_elements.rect(x, axis.at(end) - x, y=y + 19, height=12, class_=class_, title=tip)
+    return draw_period(axis, start, end, y=y + 19, height=12, class_=class_, title=tip)
 
 
 def draw_interval_bar(measured: Sequence[tuple[Measurement, VerdictName]]) -> Markup:

@@ -1,6 +1,6 @@
 <?xml version='1.0' encoding='utf-8'?>
 <testsuites name="meshkit-chaos" tests="19" failures="1" errors="3" time="64.200">
-  <testsuite name="leader-killed" tests="6" failures="0" errors="0" skipped="0" time="21.400">
+  <testsuite name="leader-killed" tests="6" failures="0" errors="0" time="21.400" skipped="0">
     <properties>
       <property name="title" value="A new leader after the old one is killed" />
       <property name="verdict" value="pass" />
@@ -34,7 +34,7 @@
     <system-out>both objectives were met
 informational, does not affect the verdict: few-failures: fail: failed-proposals was out of its band (&lt;= 0.5) for 12% of the hold phase.</system-out>
   </testsuite>
-  <testsuite name="leader-killed-under-load" tests="6" failures="1" errors="0" skipped="0" time="21.400">
+  <testsuite name="leader-killed-under-load" tests="6" failures="1" errors="0" time="21.400" skipped="0">
     <properties>
       <property name="title" value="A new leader while the mesh is under load" />
       <property name="verdict" value="fail" />
@@ -69,7 +69,7 @@ repeat 0 (run 01JD0000000000000000000002): fail [6.93–7.19 s, limit 5 s]: lead
     <system-out>leader-returns: 6.93 s to 7.19 s, the limit is 5 s
 informational, does not affect the verdict: few-failures: fail: failed-proposals was out of its band (&lt;= 0.5) for 12% of the hold phase.</system-out>
   </testsuite>
-  <testsuite name="leader-paused" tests="6" failures="0" errors="2" skipped="0" time="21.400">
+  <testsuite name="leader-paused" tests="6" failures="0" errors="2" time="21.400" skipped="0">
     <properties>
       <property name="title" value="A frozen leader is replaced and rejoins" />
       <property name="verdict" value="inconclusive" />
@@ -104,7 +104,7 @@ repeat 0 (run 01JD0000000000000000000003): inconclusive [2.66–3.65 s, limit 3 
     <system-out>latency-recovers: 2.66 s to 3.65 s, the limit of 3 s lies between
 informational, does not affect the verdict: few-failures: fail: failed-proposals was out of its band (&lt;= 0.5) for 12% of the hold phase.</system-out>
   </testsuite>
-  <testsuite name="shard-split" tests="1" failures="0" errors="1" skipped="0" time="0.000">
+  <testsuite name="shard-split" tests="1" failures="0" errors="1" time="0.000" skipped="0">
     <properties>
       <property name="title" value="Shards rebalance after a split" />
       <property name="verdict" value="not-run" />

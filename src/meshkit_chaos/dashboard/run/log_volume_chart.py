@@ -16,8 +16,7 @@ from markupsafe import Markup
 
 from meshkit_chaos.dashboard.run.log_line_parser import Level
 from meshkit_chaos.report import svg_elements
-from meshkit_chaos.report.chart_axes import TimeAxis
-from meshkit_chaos.report.indicator_plot import draw_time_labels
+from meshkit_chaos.report.chart_axes import TimeAxis, draw_time_labels
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.text_formatting import format_count
 
