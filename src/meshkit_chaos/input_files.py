@@ -53,7 +53,6 @@ def read_environment_sources(file: Path) -> dict[str, bytes]:
 
 
 def load_environment_if_valid(file: Path) -> EnvironmentDescription | None:
-    """Load an environment file, or return None if it is missing or invalid."""
     try:
         return load_environment_file(file) if file.is_file() else None
     except DocumentError:

@@ -35,7 +35,6 @@ _ENCODER = msgspec.json.Encoder(enc_hook=_encode_hook, order=None)
 
 
 def encode(value: object) -> bytes:
-    """Encode a value as compact, single-line JSON."""
     return _ENCODER.encode(value)
 
 
@@ -64,7 +63,6 @@ def convert(data: object, target_type: Any) -> Any:
 
 @lru_cache(maxsize=256)
 def _decoder_for(target_type: Any) -> msgspec.json.Decoder[Any]:
-    """Return the cached JSON decoder for a type."""
     return msgspec.json.Decoder(target_type, dec_hook=_decode_hook)
 
 

@@ -183,7 +183,6 @@ def _read_top_level_keys(file: Path, data: bytes) -> frozenset[str]:
 
 
 def _lint_module_table(file: Path, data: bytes) -> tuple[Problem, ...]:
-    """Return the problems of the file that maps source files to scenarios."""
     labels = load_sibling_labels(file)
     try:
         parse_module_table(data, path=str(file), modules=labels.modules if labels else None)

@@ -126,7 +126,6 @@ async def _fetch_with_retries(client: httpx2.AsyncClient, url: str, *, any_names
 
 
 async def _fetch_directly(url: str) -> MetricsPage | ScrapeFailure:
-    """Fetch a metrics page from this machine with a new HTTP client."""
     async with create_scrape_client(1) as client:
         return await _fetch_with_retries(client, url, any_names=True)
 

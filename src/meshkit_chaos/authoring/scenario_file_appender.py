@@ -45,7 +45,6 @@ def read_scenario_file(file: Path, environment: Path | None) -> tuple[str, tuple
 
 
 def _read_text(file: Path) -> str:
-    """Read a YAML file and return its content as text."""
     return as_utf8(read_document(file)).decode("utf-8")
 
 
@@ -126,7 +125,6 @@ def derive_test_file_path(scenario_file: Path) -> Path:
 
 
 def _generate_tests(scenario: Scenario, description: EnvironmentDescription, shared: dict[str, Any]) -> ProposedTests:
-    """Generate tests for a scenario by simulating it in a temporary directory."""
     with tempfile.TemporaryDirectory(dir=find_ram_disk(), prefix="meshkit-chaos-new-") as folder:
         return propose_tests(scenario, description, folder=Path(folder), shared=shared)
 

@@ -71,7 +71,6 @@ def _parse_lines(lines: Iterable[bytes], name: str) -> Iterator[tuple[int, Event
 
 
 def _syntax_error(line: bytes, error: Exception, place: str) -> UsageError:
-    """Explain why a line is not an event."""
     text = line.decode(errors="replace").strip()
     if text.startswith("["):
         return UsageError(f"{place}: this is a JSON array; expected one event", hint="convert the file with: jq -c '.[]' FILE")
@@ -150,7 +149,6 @@ def _changed_key(key: Any, operation: Operation, place: str) -> UsageError:
 
 
 def _unknown_operation(f: str, model: ModelName, place: str) -> UsageError:
-    """Return the error for an operation that the model lacks, with the models that have it."""
     others = [f"--model {name}" for name, one in MODELS.items() if f in (*one.writes, *one.reads)]
     expected = ", ".join((*MODELS[model].writes, *MODELS[model].reads))
     return UsageError(

@@ -57,11 +57,9 @@ class _Catalogue(Mapping[str, Fault]):
         return fault
 
     def __iter__(self) -> Iterator[str]:
-        """Iterate over the names of the built-in faults."""
         return iter(BUILT_IN_FAULTS)
 
     def __len__(self) -> int:
-        """Return the number of built-in faults."""
         return len(BUILT_IN_FAULTS)
 
 

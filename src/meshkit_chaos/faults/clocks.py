@@ -21,7 +21,6 @@ def _direction_sign(aim: Aim, positive: str) -> int:
 
 
 def _build_clock_jump(aim: Aim) -> MovedClock:
-    """Build the clock offset for one injection (``aim``) of a ``clock-jump`` fault, from its parameters."""
     return MovedClock(ahead=_direction_sign(aim, "forward") * aim.duration("by").seconds)
 
 

@@ -32,12 +32,10 @@ CountsCheck = Callable[[PacketCounts], str | None]
 
 
 def _share_parameter(name: str, doc: str) -> Parameter:
-    """Define a fault parameter for a share of packets."""
     return Parameter(name=name, type="ratio", doc=doc, minimum=0.0001, maximum=1)
 
 
 def _delay_parameter(doc: str, *, default: str | None = None) -> Parameter:
-    """Define the ``delay`` parameter of a network fault."""
     return Parameter(name="delay", type="duration", doc=doc, default=default, minimum=0.001, maximum=60)
 
 
@@ -172,14 +170,9 @@ def _latency_policy(aim: Aim) -> LinkPolicy:
     return LinkPolicy(
         delay=aim.duration("delay"),
         jitter=aim.duration("jitter"),
-        distribution=_distribution(aim),
+        distribution=cast("Distribution", aim.text("distribution")),
         in_order=aim.parameters.get("order") == "kept",
     )
-
-
-def _distribution(aim: Aim) -> Distribution:
-    """Return the statistical distribution of the jitter for one injection (``aim``) of the ``latency`` fault."""
-    return cast("Distribution", aim.text("distribution"))  # one of the parameter's choices
 
 
 def _network_fault(

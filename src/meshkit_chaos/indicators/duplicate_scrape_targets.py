@@ -88,7 +88,6 @@ class DuplicateTargets:
 
 
 def _target_labels(up: Labels) -> _Target:
-    """Return the labels of an ``up`` series without the metric name."""
     return {name: value for name, value in up if name != "__name__"}
 
 

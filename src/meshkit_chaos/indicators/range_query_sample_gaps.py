@@ -264,7 +264,6 @@ class _FilledSelection(Selection):
         self.series: _Selected = []
 
     def matching_series(self, storage: Storage) -> _Selected:  # noqa: ARG002  # required by the base class
-        """Return the preset series, ignoring the storage."""
         return self.series
 
     def newest(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> tuple[list[Labels], bytes]:
@@ -377,6 +376,5 @@ def _value_bounds_between(before: float, after: float | None, name: str, *, coun
 
 
 def _build_series(labels: Labels, samples: Mapping[int, float]) -> Series:
-    """Build a series from a mapping of timestamps to values."""
     times = tuple(sorted(samples))
     return Series(labels, times, tuple(map(samples.__getitem__, times)))

@@ -56,7 +56,6 @@ def annotate_with_blame(run: Verdict, blames: Sequence[Blame]) -> Verdict:
 
 
 def _annotate_failure(finding: Finding, sentence: str) -> Finding:
-    """Append a sentence to a finding if it reports a failed objective."""
     if finding.about != "objective" or finding.verdict != "fail" or not sentence:
         return finding
     return structs.replace(finding, sentence=f"{finding.sentence}; {sentence}")

@@ -34,7 +34,6 @@ def series_of(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...
 
 
 def _compute_series(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
-    """Evaluate an indicator for every recorded round of its source."""
     tracker = IndicatorTracker(indicator, _collect_probes(record, indicator))
     rounds = record.samples.rounds_of(tracker.source)
     if reason := _describe_unrecorded(record, indicator):

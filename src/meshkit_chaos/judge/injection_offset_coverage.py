@@ -104,7 +104,6 @@ def _highest_bound(measured: Measurement) -> int:
 
 
 def _injection_result(run: Verdict, objective: str) -> Strike:
-    """Return a run's injection offset and verdict, with the bounds of the recovery time measured for ``objective``."""
     assert run.moment is not None
     measured = _measurements(run).get(objective)
     lo, hi = (measured.lo, measured.hi) if measured is not None else (None, None)

@@ -44,7 +44,6 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
         return objective_finding(objective, "inconclusive", sentence)
 
     def evaluate(variant: Record) -> Finding:
-        """Evaluate the objective on a variant of the record."""
         match objective.form:
             case "converge" | "recover":
                 found = judge_recovery_time(variant, objective, indicator, scenario.objectives)

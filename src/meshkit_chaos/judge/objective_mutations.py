@@ -233,7 +233,6 @@ def _distort_record(record: Record, indicator: Indicator, period: _Period, disto
     view = PrometheusView(query, JournalFacts(record.entries).scrape_config)
 
     def is_selected(candidate: Series) -> bool:
-        """Return whether a selector of the query matches the series."""
         return any(view.selects(selector, candidate.labels) for selector in query.selectors)
 
     series = {

@@ -68,7 +68,6 @@ def decide_offset_search(verdicts: Sequence[VerdictName]) -> RepeatDecision:
 
 
 def _format_run_count(count: int, runs: int) -> str:
-    """Format ``2 of 3 runs``, or ``the run`` if there is only one."""
     return f"{count} of {format_count(runs, 'run')}" if runs > 1 else "the run"
 
 
@@ -184,7 +183,6 @@ def _decide_objective(
 
 
 def _at_best_inconclusive(verdict: VerdictName) -> VerdictName:
-    """Return the verdict, with a pass downgraded to inconclusive."""
     return "inconclusive" if verdict == "pass" else verdict
 
 

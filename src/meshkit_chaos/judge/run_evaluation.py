@@ -131,7 +131,6 @@ def differs_for_evaluation(scenario: Scenario, recorded: Scenario) -> bool:
 
 
 def _unreadable_verdict(record: Record, scenario: Scenario | None) -> Verdict:
-    """Return the ``invalid`` verdict for a record that lacks its ``run.started`` entry."""
     return Verdict(
         run="",
         scenario=scenario.id if scenario else "",

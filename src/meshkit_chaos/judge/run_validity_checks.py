@@ -246,7 +246,6 @@ def _is_spoiled_by_failed_start(record: Record, node: InjectNode) -> bool:
 
 
 def _judge_fault_effect(record: Record, node: InjectNode, window: FaultWindow | None) -> Finding:
-    """Judge whether the fault of one inject node was injected, took effect on all targets, and lasted."""
     name = f"fault-bit-{node.id}"
     failed = [(entry.seq, event.reason) for entry, event in record.of(ev.FaultFailed) if event.node == node.id]
     if failed and any(event.node == node.id and entry.seq < failed[0][0] for entry, event in record.of(ev.StartFailed)):

@@ -529,7 +529,6 @@ def _build_stay_finding(
     points: Sequence[IndicatorPoint],
     spans: Sequence[PhaseSpan],
 ) -> Finding:
-    """Build the finding of a ``stay`` objective, which limits an indicator's share of bad time, with its hints."""
     name, during = indicator.name, objective.during or "the run"
     if not points:
         sentence = f"{name} has no samples during {during}"

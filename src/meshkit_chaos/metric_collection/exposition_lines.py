@@ -114,7 +114,6 @@ def parse_line(line: str, dialect: Dialect) -> PageSample | None:
 
 
 def _is_plain_comment(line: str) -> bool:
-    """Return whether a line is a comment other than a ``# HELP`` line."""
     return re.match(r"[ \t]*\#(?![ \t]+HELP[ \t])", line) is not None
 
 

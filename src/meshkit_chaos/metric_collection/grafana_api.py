@@ -95,7 +95,6 @@ class GrafanaProxy:
         return await self._api.now()
 
     async def raw(self, selector: str, window: SourceWindow) -> FetchResult | RequestFailure:
-        """Fetch the raw samples of a selector in a time window."""
         return await self._api.raw(selector, window)
 
     async def fetch_metric_names(self) -> tuple[str, ...]:
@@ -134,7 +133,6 @@ class GrafanaQuery:
         return await self._session.fetch_date("/api/health")
 
     async def raw(self, selector: str, window: SourceWindow) -> FetchResult | RequestFailure:
-        """Fetch the raw samples of a selector in a time window."""
         start, end = window.start // _NS_PER_MS, -(-window.end // _NS_PER_MS)
         expression = f"{selector}[{end - start}ms]"
         body = await self._session.request("POST", "/api/ds/query", document=self._build_request_body(expression, start, end))
@@ -151,7 +149,6 @@ class GrafanaQuery:
         )
 
     def _build_request_body(self, expression: str, start_ms: int, end_ms: int) -> dict[str, object]:
-        """Return the JSON body of an instant query for ``/api/ds/query``."""
         query = {
             "refId": REF_ID,
             "datasource": {"type": "prometheus", "uid": self._uid},

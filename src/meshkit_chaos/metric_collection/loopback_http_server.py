@@ -24,7 +24,6 @@ class Request:
 
     @property
     def form(self) -> dict[str, str]:
-        """The fields of the URL-encoded request body."""
         return {name: values[-1] for name, values in parse_qs(self.body.decode(), keep_blank_values=True).items()}
 
 

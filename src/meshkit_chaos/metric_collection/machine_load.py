@@ -242,5 +242,4 @@ def _parse_counters(text: str) -> Mapping[str, int]:
 
 
 def _make_sample(metric: str, label: str, label_value: str, number: float) -> Sample:
-    """Build a sample of ``metric`` with a single label."""
     return make_labels(metric, {label: label_value}), float(number)

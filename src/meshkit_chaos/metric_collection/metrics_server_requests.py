@@ -72,7 +72,6 @@ class ServerSession:
     async def _send_with_timeout(
         self, method: str, path: str, *, form: Mapping[str, str] | None, document: object
     ) -> _Reply | RequestFailure:
-        """Send a request within the timeout, and convert every error to a ``RequestFailure``."""
         server = self._server
         request = server.client.build_request(
             method, f"{server.url}{path}", data=dict(form) if form is not None else None, json=document, headers=_HEADERS

@@ -189,7 +189,6 @@ class Prober:
             self._emit_round(self._pending.popleft())
 
     async def _run_timed_check(self, member: str) -> _TimedResult:
-        """Run one check of a member under the probe's timeout, and return its result and timing."""
         running = self._running[member]
         if len(running) >= self._most:
             return _TimedResult(doubt=f"the probe was not sent: {len(running)} earlier checks are still running")

@@ -68,7 +68,6 @@ def parse_matrix(data: msgspec.Raw, window: SourceWindow) -> tuple[RawSeries, ..
 
 
 def _require_matrix(result_type: str) -> None:
-    """Raise NotMatrixError unless the result type is ``matrix``."""
     if result_type != "matrix":
         raise NotMatrixError(f"responded with a {result_type} instead of raw samples")
 

@@ -72,7 +72,6 @@ def _join_matchers(matchers: Iterable[str]) -> str:
 
 
 def _repeats_metric_name(matcher: Matcher, selector: Selector) -> bool:
-    """Return whether a matcher only restates the selector's metric name."""
     return matcher.name == "__name__" and matcher.op == "=" and matcher.value == selector.metric
 
 

@@ -64,7 +64,6 @@ class RowBuffer:
         return late
 
     def pop_until(self, end: int) -> list[Row]:
-        """Remove and return all buffered rows before the time ``end``."""
         waiting = self._waiting
         rows = []
         while waiting and waiting[0].time < end:
@@ -76,12 +75,10 @@ class RowBuffer:
         return rows
 
     def without(self, names: set[str]) -> None:
-        """Remove the series of the named metrics from all buffered rows."""
         kept = (self._without_metrics(row, names) for row in self._waiting)
         self._waiting = deque(row for row in kept if row.values)
 
     def _without_metrics(self, row: Row, names: set[str]) -> Row:
-        """Return a copy of a row without the series of the named metrics."""
         indexes = [place for place, name in enumerate(row.header.names) if name not in names]
         header = self._headers.get_or_create(tuple(row.header.labels[place] for place in indexes))
         return Row(row.time, header, tuple(row.values[place] for place in indexes))

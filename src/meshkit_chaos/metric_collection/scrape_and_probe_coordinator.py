@@ -209,7 +209,6 @@ class Sampler:
         )
 
     def _on_round(self, round_: Round, samples: MemberSamples) -> None:
-        """Record a completed scrape or probe round with its samples, and notify the subscribers."""
         self.recorder.add(round_, samples)
         if round_.source == SCRAPE:
             self._scrapes += 1
@@ -232,7 +231,6 @@ class Sampler:
             listener(round_)
 
     def _publish_event(self, event: ev.AnyEvent) -> None:
-        """Store a journal event and pass it to the subscribers."""
         self._events.append(event)
         for listener in self._event_listeners:
             listener(event)

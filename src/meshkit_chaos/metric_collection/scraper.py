@@ -73,7 +73,6 @@ class Scraper:
             self._on_round(*await self._scrape_round(tick))
 
     async def _scrape_round(self, tick: int) -> tuple[Round, dict[str, list[Sample]]]:
-        """Scrape all members once, and return the round with each member's samples."""
         start = max(tick, self._clock.monotonic_ns())
         within = Duration(tick + self._timeout.ns - start)
         targets = dict(self._targets)

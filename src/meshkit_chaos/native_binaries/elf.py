@@ -236,7 +236,6 @@ def _parse_gnu_build_id(data: bytes, order: str) -> str:
 
 
 def _read_comments(source: ByteSource, sections: tuple[_Section, ...]) -> tuple[str, ...]:
-    """Return the distinct compiler identifications in the ``.comment`` section."""
     section = next((section for section in sections if section.name == ".comment" and section.kind != _NOBITS), None)
     if section is None:
         return ()

@@ -133,7 +133,6 @@ class _LoadCommands:
         self.end = end
 
     def read(self, command_type: int, data: bytes, file_size: int) -> None:
-        """Parse one load command, and record its information."""
         if command_type in (_SEGMENT, _SEGMENT_64):
             self._add_segment(data, file_size, wide=command_type == _SEGMENT_64)
         elif command_type in _DYLIBS and len(data) >= 12:

@@ -14,7 +14,6 @@ CORDON_RISK: Final = "a cordon also keeps the new pods of other workloads from b
 
 
 def find_cordoning_scenarios(scenarios: Iterable[Scenario]) -> list[str]:
-    """Return the ids of the scenarios with a fault that cordons nodes."""
     return [
         scenario.id
         for scenario in scenarios

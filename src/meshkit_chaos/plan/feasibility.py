@@ -220,7 +220,6 @@ def _check_target(step: FaultStep, environment: EnvironmentDescription, capabili
 
 
 def _check_metrics_source(scenario: Scenario, environment: EnvironmentDescription) -> Iterable[PlanRejection]:
-    """Yield a rejection if the scenario queries metrics, but the environment has no metrics source."""
     if environment.metrics is None and any(indicator.source == "scrape" for indicator in scenario.indicators):
         reason = "the scenario's indicators query metrics, but the environment has no metrics URL"
         yield PlanRejection(reason=reason, hint=f"add `metrics: {{url: …}}` to {environment.path}")
@@ -380,6 +379,5 @@ def _is_injected_before(revert: RevertNode, nodes: tuple[Node, ...]) -> bool:
 
 
 def _did_you_mean(name: str, known: Iterable[str]) -> str:
-    """Return a "(did you mean …?)" suffix with the closest known name, or an empty string."""
     found = difflib.get_close_matches(name, sorted(known), n=1)
     return f" (did you mean {found[0]!r}?)" if found else ""

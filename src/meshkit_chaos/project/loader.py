@@ -62,7 +62,6 @@ def is_cron(text: str) -> bool:
 
 
 def lint_cron(text: str, *, at: Location) -> None:
-    """Report an invalid cron expression."""
     if not is_cron(text):
         at.report("MC302", f"{text!r} is not a valid cron expression; expected five fields", hint='for example, "0 2 * * *"')
 

@@ -19,7 +19,6 @@ commands find the file.
 
 
 def project_schema() -> dict[str, Any]:
-    """Return the JSON Schema (draft 7) of the project file."""
     return model_schema(ProjectText, title="meshkit-chaos project")
 
 

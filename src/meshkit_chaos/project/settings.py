@@ -123,12 +123,10 @@ def is_remote(location: str) -> bool:
 
 
 def is_database(location: str) -> bool:
-    """Return whether a history location is a PostgreSQL database."""
     return location.startswith(("postgresql://", "postgres://"))
 
 
 def is_file_name(environment: str) -> bool:
-    """Return whether an environment is given as a file, and not as the id of a running environment."""
     return bool(set("./") & set(environment))
 
 

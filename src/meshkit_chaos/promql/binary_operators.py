@@ -112,7 +112,6 @@ def _apply_operator(node: Binary, many_value: float, one_value: float, *, swappe
 
 
 def _result_labels(node: Binary, many_labels: Labels, one_labels: Labels) -> Labels:
-    """Return the labels of a binary operation's result for a matched pair of series."""
     matching = node.matching
     labels = many_labels if node.op in COMPARISONS else drop_metric_name(many_labels)
     if matching.cardinality == "one-to-one":

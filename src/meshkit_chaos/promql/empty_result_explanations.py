@@ -55,7 +55,6 @@ def _is_scalar_call(node: Node) -> bool:
 
 
 def _is_set_operation(node: Node) -> bool:
-    """Return whether a PromQL expression is an ``and``, ``or`` or ``unless`` operation."""
     return isinstance(node, Binary) and node.op in SET_OPERATORS
 
 

@@ -14,7 +14,6 @@ class UnsupportedPromQL(PromQLError):
     """The query is valid PromQL, but outside the supported subset. ``construct`` names the rejected part."""
 
     def __init__(self, construct: str, hint: str) -> None:
-        """Build the error from the unsupported PromQL ``construct`` and a hint on what to use instead."""
         super().__init__(f"{construct} is not supported; {hint}")
         self.construct = construct
         self.hint = hint
@@ -24,7 +23,6 @@ class GrafanaVariableError(PromQLError):
     """The text still contains a dashboard variable, which only Grafana would have replaced."""
 
     def __init__(self, variable: str, hint: str) -> None:
-        """Build the error from the unfilled Grafana ``variable`` and a hint on what to write instead."""
         super().__init__(f"{variable} is an unfilled Grafana variable; {hint}")
         self.variable = variable
 

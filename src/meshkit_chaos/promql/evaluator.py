@@ -200,7 +200,6 @@ class _Evaluation:
         return value
 
     def _dispatch_scalar(self, node: Node, at_ns: int) -> float:
-        """Evaluate a scalar expression according to its node type."""
         match node:
             case Number():
                 return node.value
@@ -227,7 +226,6 @@ class _Evaluation:
         return samples
 
     def _dispatch_vector(self, node: Node, at_ns: int) -> list[Sample]:
-        """Evaluate a vector expression according to its node type."""
         match node:
             case Selector():
                 return self._eval_selector(node, at_ns)
@@ -282,7 +280,6 @@ class _Evaluation:
         return out
 
     def _eval_binary(self, node: Binary, at_ns: int) -> list[Sample]:
-        """Evaluate a binary operation with at least one vector operand."""
         if kind_of(node.right) == "scalar":
             number = self.number(node.right, at_ns)
             return vector_scalar_operation(node, self.eval_vector(node.left, at_ns), number, vector_left=True)

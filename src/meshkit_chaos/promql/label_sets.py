@@ -15,7 +15,6 @@ def drop_metric_name(labels: Labels) -> Labels:
 
 
 def keep_labels(labels: Labels, names: Collection[str]) -> Labels:
-    """Return a series' label set with only the named labels."""
     return tuple(pair for pair in labels if pair[0] in names)
 
 

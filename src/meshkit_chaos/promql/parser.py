@@ -94,7 +94,6 @@ def _parse_and_validate(text: str) -> Query:
 
 
 def _translate_parser_error(message: str) -> PromQLError:
-    """Convert an error message of the parser library to a ``PromQLError`` with a helpful hint."""
     if found := _UNKNOWN_FUNCTION.search(message):
         name = found[1]
         if hint := function_hint(name):
@@ -141,7 +140,6 @@ def _reject_at_modifier(tree: Any) -> None:
 
 
 def _convert_selector(tree: Any, *, range_ns: int | None) -> Selector:
-    """Convert a selector of the parser library to a ``Selector``."""
     _reject_at_modifier(tree)
     if tree.matchers.or_matchers:
         raise UnsupportedPromQL(f"'or' between matchers in {tree}", 'use a regular expression such as {a=~"b|c"}')
@@ -176,7 +174,6 @@ def _convert_matcher(matcher: Any) -> Matcher:
 
 
 def _convert_subquery(tree: Any) -> Subquery:
-    """Convert a subquery of the parser library to a ``Subquery``."""
     _reject_at_modifier(tree)
     step = _timedelta_to_ns(tree.step) if tree.step is not None else None
     return Subquery(_convert_node(tree.expr), _timedelta_to_ns(tree.range), step, _convert_offset(tree))

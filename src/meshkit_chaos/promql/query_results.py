@@ -93,7 +93,6 @@ def _describe_many_series(vector: Vector, query: str) -> ManySeries:
 
 
 def _differing_labels(label_sets: tuple[Labels, ...]) -> set[str]:
-    """Return the names of the labels that are not the same in all label sets."""
     common = set(label_sets[0])
     for labels in label_sets[1:]:
         common &= set(labels)

@@ -143,7 +143,6 @@ def _find_required_selectors(node: Node) -> Iterator[Selector]:
 
 
 def _find_counter_selectors(node: Node) -> Iterator[Selector]:
-    """Yield the selectors that are arguments of counter functions such as ``rate``."""
     if isinstance(node, Call) and node.function in _COUNTER_FUNCTIONS:
         yield from (arg for arg in node.args if isinstance(arg, Selector))
     for child in children(node):

@@ -19,7 +19,6 @@ class ResultOrigins:
     """
 
     def __init__(self) -> None:
-        """Start with no recorded results."""
         self._known: dict[int, dict[Labels, Labels]] = {}
 
     def reject_collision(self, node: Node, result: Labels, source: Labels, operation: str) -> None:

@@ -56,10 +56,8 @@ def function_hint(name: str) -> str:
 
 
 def aggregation_hint() -> str:
-    """Return what to use instead of an unsupported aggregation."""
     return "use topk() or quantile()"
 
 
 def operator_hint() -> str:
-    """Return what to use instead of an unsupported operator."""
     return "use + - * / % ^, a comparison, or and/or/unless"

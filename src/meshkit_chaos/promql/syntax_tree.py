@@ -33,7 +33,6 @@ class Matcher:
     pattern: Pattern | None = field(default=None, compare=False, repr=False)
 
     def matches(self, value: str) -> bool:
-        """Return whether a label value satisfies the matcher."""
         if self.pattern is None:
             return (value == self.value) == (self.op == "=")
         return self.pattern.matches(value) == (self.op == "=~")
@@ -154,7 +153,6 @@ def series_argument(call: Call) -> Node:
 
 
 def children(node: Node) -> tuple[Node, ...]:
-    """Return the direct subexpressions of a node."""
     match node:
         case Subquery() | Negation():
             return (node.body,)

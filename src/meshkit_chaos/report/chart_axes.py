@@ -52,7 +52,6 @@ class TimeAxis:
         return 100.0 * (min(max(time, self.start), self.end) - self.start) / (self.end - self.start)
 
     def contains(self, time: int) -> bool:
-        """Return whether a time is within the axis."""
         return self.start <= time <= self.end
 
     def ticks(self, max_parts: int = 8) -> tuple[tuple[int, str], ...]:
@@ -82,7 +81,6 @@ class ValueAxis:
         return self.bottom - share * (self.bottom - self.top)
 
     def ticks(self, max_parts: int = 3) -> tuple[tuple[float, str], ...]:
-        """Return round tick values for the axis, with their labels."""
         step = nice_step(self.high - self.low, max_parts=max_parts)
         return tuple((value, tick_label(value, step)) for value in nice_ticks(self.low, self.high, max_parts=max_parts))
 
@@ -103,7 +101,6 @@ def draw_time_grid(axis: TimeAxis, *, top: float, bottom: float) -> list[Markup]
 
 
 def draw_grid(axis: TimeAxis, scale: ValueAxis, *, unit: str = "") -> list[Markup]:
-    """Draw the grid lines of both axes, and the labels of the value axis."""
     parts = draw_time_grid(axis, top=scale.top, bottom=scale.bottom)
     for value, label in scale.ticks():
         y = scale.at(value)

@@ -109,7 +109,11 @@ def format_verdict_table(
     ordered = sorted(invocation.scenarios, key=lambda repetition: URGENCY[repetition.verdict])
     rows = [_build_row(repetition, invocation=invocation) for repetition in ordered]
     lines = ["", *_format_table(rows, width=columns, colour=colour), *([""] if rows else [])]
-    lines += _wrap(_format_headline(invocation), width=columns, verdict=invocation.verdict if colour else None)
+    lines += _wrap(
+        f"{VERDICT_SYMBOLS[invocation.verdict]} {VERDICT_LABELS[invocation.verdict]}: {one_line(invocation.sentence)}",
+        width=columns,
+        verdict=invocation.verdict if colour else None,
+    )
     if invocation.what_if:
         lines += _wrap("what-if: evaluated with different thresholds, so this is not a real result", width=columns, indent="  ")
     lines += _wrap(_format_tally(invocation), width=columns, indent="  ")
@@ -150,11 +154,6 @@ def _format_suggested_scenario(invocation: InvocationVerdict, *, width: int) -> 
         return []
     first, *rest = _wrap(one_line(snippet), width=width, indent=" " * 6)
     return ["", *_wrap(FAULT_FREE_HINT.strip(), width=width, indent="  "), first[2:], *rest]
-
-
-def _format_headline(invocation: InvocationVerdict) -> str:
-    """Return the console line with the overall verdict of all scenarios and its explanation."""
-    return f"{VERDICT_SYMBOLS[invocation.verdict]} {VERDICT_LABELS[invocation.verdict]}: {one_line(invocation.sentence)}"
 
 
 def _format_tally(invocation: InvocationVerdict) -> str:
@@ -236,7 +235,6 @@ def _format_row(row: _Row, *, widths: tuple[int, int, int], width: int, colour: 
 
 
 def _colourise(text: str, verdict: VerdictName | None) -> str:
-    """Wrap text in the ANSI colour of a verdict, or return it unchanged for None."""
     return f"{_COLOUR[verdict]}{text}{_RESET}" if verdict else text
 
 
@@ -282,5 +280,4 @@ def _truncate(text: str, width: int) -> str:
 
 
 def _pad(text: str, width: int) -> str:
-    """Pad text with spaces on the right to ``width`` terminal columns."""
     return text + " " * max(width - cell_len(text), 0)

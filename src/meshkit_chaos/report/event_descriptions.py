@@ -148,14 +148,12 @@ def describe_link_policy(calls: tuple[LeverCall, ...]) -> str:
 
 
 def _describe_effect(event: ev.EffectObserved) -> EventDescription:
-    """Describe whether a fault took effect on a member."""
     if event.bit:
         return EventDescription("effect", f"{event.member}: {event.detail or 'the fault took effect'}", "detail")
     return EventDescription("no effect", f"{event.member}: {event.detail}", "alarm")
 
 
 def _describe_prerequisite(event: ev.PrerequisiteChecked) -> EventDescription:
-    """Describe whether a prerequisite is met."""
     tail = f": {event.detail}" if event.detail else ""
     return (
         EventDescription("check", f"{event.name} is met{tail}", "detail")
@@ -218,7 +216,6 @@ def _describe_failed_start(event: ev.StartFailed) -> str:
 
 
 def _describe_deployment(event: ev.DeployDone) -> EventDescription:
-    """Describe a finished deployment, with the members and dependencies that are up."""
     members = tuple(member.name for member in event.members if not member.dependency)
     dependencies = tuple(member.name for member in event.members if member.dependency)
     suffix = f", and their dependencies: {', '.join(dependencies)}" if dependencies else ""
@@ -226,7 +223,6 @@ def _describe_deployment(event: ev.DeployDone) -> EventDescription:
 
 
 def _describe_wait(event: ev.ConditionDone) -> EventDescription:
-    """Describe whether the condition that a step waited for was met in time."""
     return EventDescription("until", f"{event.node}: {'met' if event.met else 'not met in time'}. {event.detail}".strip())
 
 

@@ -196,7 +196,6 @@ def comparison_lines(differences: Sequence[ObjectiveDifference], *, names: tuple
 
 
 def _format_side(side: ComparisonSide | None) -> str:
-    """Format one side of a comparison as its verdict and measured time, or as "missing"."""
     if side is None:
         return "missing"
     took = f" {format_time_range(side.lo, side.hi)}" if side.lo is not None else ""

@@ -82,7 +82,6 @@ def _jinja_environment() -> Environment:
 
 
 def load_report_template() -> Template:
-    """Return the Jinja template of the HTML report, which is compiled on the first call."""
     return _jinja_environment().get_template("report.html.j2")
 
 

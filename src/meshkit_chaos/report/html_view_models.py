@@ -134,7 +134,6 @@ def build_scenario_rows(report: InvocationReport) -> tuple[ScenarioRow, ...]:
 
 
 def _build_scenario_row(repetition: Repetition, runs: tuple[Verdict, ...]) -> ScenarioRow:
-    """Build a scenario's row for the HTML report's overview table."""
     missing = len(set(repetition.runs) - {run.run for run in runs})
     run_count = format_count(len(runs), "run") + (f", {missing} without a result" if missing else "")
     return ScenarioRow(
@@ -348,8 +347,9 @@ def _event_kind(event: ev.AnyEvent | ev.Unknown) -> str:
 
 
 def _format_start_time(started: ev.RunStarted) -> str:
-    """Format a run's start time in UTC, noting if it is the virtual time of a simulation."""
-    return _format_utc(started.wall_ns) + (" in virtual time" if is_virtual(started.plan.environment) else "")
+    return datetime.fromtimestamp(started.wall_ns // 10**9, tz=UTC).strftime("%Y-%m-%d %H:%M:%S UTC") + (
+        " in virtual time" if is_virtual(started.plan.environment) else ""
+    )
 
 
 def _build_run_facts(run: RunReport) -> tuple[tuple[str, str], ...]:
@@ -400,8 +400,3 @@ def _group_members_by_digest(binaries: dict[str, str]) -> list[tuple[str, str]]:
     for member, digest in binaries.items():
         members.setdefault(digest, []).append(member)
     return [(digest, ", ".join(names)) for digest, names in members.items()]
-
-
-def _format_utc(wall_ns: int) -> str:
-    """Format a wall-clock time in ns as a UTC date and time, to the second."""
-    return datetime.fromtimestamp(wall_ns // 10**9, tz=UTC).strftime("%Y-%m-%d %H:%M:%S UTC")

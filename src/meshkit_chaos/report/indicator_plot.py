@@ -101,7 +101,6 @@ def describe_plot(plot: Plot, *, axis: TimeAxis) -> str:
 
 
 def _threshold_bounds(threshold: Band) -> tuple[float, ...]:
-    """Return the one or two boundary values of an indicator's threshold."""
     return (threshold.value,) if threshold.upper is None else (threshold.value, threshold.upper)
 
 
@@ -131,7 +130,6 @@ def _draw_threshold(threshold: Band, scale: ValueAxis) -> list[Markup]:
 
 
 def _draw_state_shade(axis: TimeAxis, period: StatePeriod, *, top: float) -> Markup:
-    """Draw the shaded background for a period in which the indicator was bad or unknown."""
     title = f"{period.state} from {format_offset(period.start, axis.zero)} to {format_offset(period.end, axis.zero)}"
     return draw_period(axis, period.start, period.end, y=top, height=_BODY_HEIGHT, class_=f"shade {period.state}", title=title)
 

@@ -163,7 +163,6 @@ def _case_name(finding: Finding) -> str:
 
 
 def _informational_lines(runs: Iterable[Verdict]) -> list[str]:
-    """Return one line for each finding of these runs that does not affect the verdict."""
     return [
         f"informational, does not affect the verdict: {finding.id}: {finding.verdict}: {finding.sentence}"
         for run in runs

@@ -38,7 +38,6 @@ class Progress:
 
 
 def apply_entry(progress: Progress, entry: ev.Entry) -> Progress:
-    """Return a run's progress after one more journal entry."""
     line = describe_event(entry.event, roles_by_node=dict(progress.roles), quiet=progress.quiet)
     started_at = entry.t if progress.started_at is None else progress.started_at
     updated = replace(progress, started_at=started_at, now=max(entry.t, progress.now))

@@ -38,14 +38,12 @@ class LiveView:
         self._lines: dict[str, ProgressFormatter] = {}
 
     def __enter__(self) -> Self:
-        """Start the live display if the console is a terminal."""
         if self._console is not None and self._console.is_terminal:
             self._live = Live(console=self._console, auto_refresh=False, transient=True)
             self._live.start()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        """Stop the live display."""
         live, self._live = self._live, None
         if live is not None:
             live.stop()

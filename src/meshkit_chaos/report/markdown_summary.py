@@ -88,7 +88,6 @@ def _list_notes(repetition: Repetition, runs: tuple[Verdict, ...]) -> list[str]:
 
 
 def _runs_of(invocation: InvocationVerdict, repetition: Repetition) -> tuple[Verdict, ...]:
-    """Return the invocation's runs that belong to one scenario."""
     return tuple(run for run in invocation.runs if run.scenario == repetition.scenario)
 
 

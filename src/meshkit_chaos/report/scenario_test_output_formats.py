@@ -73,7 +73,6 @@ def _format_summary(report: ScenarioTestReport) -> str:
 
 
 def results_to_json(report: ScenarioTestReport) -> dict[str, Any]:
-    """Convert the results of a scenario test file to JSON values."""
     return {
         "schema": 1,
         "file": report.path,

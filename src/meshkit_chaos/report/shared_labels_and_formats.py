@@ -127,7 +127,6 @@ def format_measurement(measured: Measurement) -> str:
 
 
 def format_limit(measured: Measurement) -> str:
-    """Format the time limit of a measured objective."""
     return format_duration(measured.limit)
 
 

@@ -39,7 +39,6 @@ def percent(value: float) -> str:
 
 
 def group(*children: Markup, **attributes: object) -> Markup:
-    """Build an SVG ``<g>`` element."""
     return element("g", *children, **attributes)
 
 

@@ -20,7 +20,6 @@ _FLAG_SPLITTER: Final = re.compile(f"({FLAG_EMOJI})")
 
 
 def _escape_char(character: str) -> str:
-    """Return a character as a hexadecimal backslash escape, as in Python source."""
     point = ord(character)
     if point < 0x100:
         return f"\\x{point:02x}"

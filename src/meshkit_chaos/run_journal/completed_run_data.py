@@ -191,7 +191,6 @@ def fault_windows(record: Record) -> tuple[FaultWindow, ...]:
 
 
 def _build_fault_windows(record: Record) -> tuple[FaultWindow, ...]:
-    """Build the timeline of each fault injection and its revert from a run's journal entries."""
     windows: dict[str, FaultWindow] = {}
     finished: dict[str, FaultWindow] = {}
     for entry in record.entries:

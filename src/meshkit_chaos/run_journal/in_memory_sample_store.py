@@ -81,7 +81,6 @@ class _RowBuffer:
         self._newest = time
 
     def flush(self) -> None:
-        """Move the buffered rows into their series."""
         if self._times:
             for index, series in enumerate(self.series):
                 series.times.extend(self._times)
@@ -181,7 +180,6 @@ class Recorder:
                 self._touched[series] = None
 
     def _flush_buffers(self) -> None:
-        """Move all buffered rows into their series."""
         for columns in self._buffered.values():
             columns.flush()
         self._buffered.clear()

@@ -145,7 +145,6 @@ def _to_draft_7(schema: Any) -> Any:
 
 
 def _without_null(schema: dict[str, Any]) -> dict[str, Any]:
-    """Return a JSON Schema without the ``null`` variant of its ``anyOf``."""
     variants = [form for form in schema.get("anyOf", ()) if form != {"type": "null"}]
     if "anyOf" not in schema or len(variants) == len(schema["anyOf"]):
         return schema

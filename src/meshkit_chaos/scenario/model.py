@@ -248,7 +248,6 @@ class Scenario(Struct, frozen=True, kw_only=True):
         return not any(map(contains_fault, self.steps))
 
     def indicator(self, name: str) -> Indicator:
-        """Return the scenario's indicator with the given name."""
         return next(indicator for indicator in self.indicators if indicator.name == name)
 
 

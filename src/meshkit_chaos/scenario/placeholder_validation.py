@@ -73,7 +73,6 @@ def template_references(text: str) -> tuple[str, ...]:
 
 
 def refers_to_secret(text: str) -> bool:
-    """Return whether a string contains a ``${secret.NAME}`` template."""
     return any(name.startswith("secret.") for name in template_references(text))
 
 

@@ -121,7 +121,6 @@ def _render_row(name: str, schema: dict[str, Any], *, required: bool) -> str:
 
 
 def _describe_type(schema: dict[str, Any]) -> str:
-    """Describe the type of a JSON Schema in Markdown, with links to referenced definitions."""
     if "allOf" in schema:
         return _describe_type(schema["allOf"][0])
     if "$ref" in schema:
@@ -157,12 +156,10 @@ def _describe_basic_type(schema: dict[str, Any]) -> str:
 
 
 def _camel_case_to_words(name: str) -> str:
-    """Convert a name such as ``SteadyState`` to ``steady state``."""
     return "".join(f" {letter.lower()}" if letter.isupper() else letter for letter in name).strip()
 
 
 def _render_faults() -> Iterator[str]:
-    """Yield the Markdown section that lists every fault with an example."""
     yield "## Faults\n"
     for fault in CATALOGUE.values():
         yield f"### {fault.kind}\n\n{fault.summary} The fault counts as effective if {fault.effect_doc}.\n"

@@ -216,7 +216,6 @@ def _lint_environment_references(world: World, environment: EnvironmentDescripti
 
 
 def _hint_for_unknown_name(at: Location, name: str, known: Iterable[str]) -> str:
-    """Return a hint with the closest known name, or else a list of known names."""
     names = sorted(known)
     return at.suggest(name, names) or f"known: {', '.join(names[:8]) or 'none'}"
 

@@ -151,12 +151,10 @@ def _omit_default(default: object, **keys: Any) -> YamlMapping:
 
 
 def _optional_str(value: Duration | Ratio | None) -> str | None:
-    """Format a duration or ratio as a string, and leave None unchanged."""
     return None if value is None else str(value)
 
 
 def _dump_indicator(indicator: Indicator) -> YamlMapping:
-    """Convert an indicator to its YAML mapping."""
     keys: YamlMapping = (
         {"alert": indicator.query} if indicator.alert else {"promql": indicator.query, "good": str(indicator.band)}
     )
@@ -176,7 +174,6 @@ def _dump_schedule(sender: Probe | Workload) -> YamlMapping:
 
 
 def _dump_workload(workload: Workload) -> YamlMapping:
-    """Convert a workload to its YAML mapping."""
     keys: YamlMapping = {"model": workload.model, "members": workload.members, "keys": workload.keys} | _dump_schedule(workload)
     keys |= {} if workload.members == "each" else {"clients": workload.clients}
     if workload.command:
@@ -193,7 +190,6 @@ def _dump_check(check: Check) -> YamlMapping:
 
 
 def _dump_request(check: Check) -> YamlMapping:
-    """Convert an HTTP, TCP or command check to its YAML mapping."""
     match check:
         case HttpCheck():
             keys: YamlMapping = {"url": check.url} | _omit_default("GET", method=check.method)
@@ -221,7 +217,6 @@ def _dump_scalar(value: str | float | bool | None) -> str | float | int | bool |
 
 
 def _dump_prerequisite(prerequisite: Prerequisite) -> YamlMapping:
-    """Convert a prerequisite to its YAML mapping."""
     match prerequisite:
         case MembersPrerequisite():
             return {"members": str(prerequisite.up)} | _omit_empty(role=prerequisite.role)
@@ -262,11 +257,9 @@ class _StepDumper:
     """A converter of steps to YAML mappings that counts them, so that it can omit ids that match the default."""
 
     def __init__(self) -> None:
-        """Start counting scenario steps from zero."""
         self._number = 0
 
     def dump_steps(self, steps: tuple[Step, ...]) -> list[YamlMapping]:
-        """Convert scenario steps to the mappings that represent them in YAML."""
         return [self._dump_step(step) for step in steps]
 
     def _dump_step(self, step: Step) -> YamlMapping:
@@ -308,7 +301,6 @@ class _StepDumper:
 
 
 def _non_default_parameters(step: FaultStep) -> Iterator[tuple[str, Any]]:
-    """Yield the name and value of each fault parameter that differs from its default."""
     fault = CATALOGUE.get(step.fault)
     defaults = {parameter.name: parameter.default for parameter in fault.parameters} if fault is not None else {}
     return ((name, _dump_scalar(value)) for name, value in step.parameters.items() if defaults.get(name) != value)
@@ -321,7 +313,6 @@ def _dump_wait_options(step: UntilStep) -> YamlMapping:
 
 
 def _dump_target(target: Target) -> YamlMapping:
-    """Convert a fault target to its YAML mapping."""
     given = _omit_empty(
         names=list(target.names),
         role=target.role,

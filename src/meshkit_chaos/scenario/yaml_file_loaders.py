@@ -226,7 +226,6 @@ def _lint_selection(
 def _build_and_lint(
     validated: _ValidatedScenarios, findings: ProblemCollector, context: LintContext
 ) -> tuple[list[ScenarioDraft], tuple[Indicator, ...]]:
-    """Build and lint the scenarios and indicators of a file that passed schema validation, and return both."""
     assert validated.text is not None
     at = Location(findings, ())
     workloads = build_workloads(validated.text.workloads or {}, at=at.child("workloads"), context=context)

@@ -39,7 +39,6 @@ class AccidentalComments:
         return "" if "\n" in self._text[start:end] else double_quote(whole)
 
     def _line_from(self, offset: int) -> str:
-        """Return the text from an offset to the end of its line."""
         end = self._text.find("\n", offset)
         return self._text[offset : end if end >= 0 else len(self._text)].rstrip()
 

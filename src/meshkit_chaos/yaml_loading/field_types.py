@@ -83,7 +83,6 @@ def describe_value(value: object) -> str:
 
 
 def _validation_error(kind: str, message: str, hint: str = "") -> PydanticCustomError:
-    """Build the pydantic error of the type ``kind`` for an invalid YAML value, with a message and a hint for the user."""
     # Pass the message as context, so that braces in it are not treated as placeholders.
     return PydanticCustomError(kind, "{said}", {"said": message, "hint": hint})
 
@@ -212,7 +211,6 @@ def _parse_version(value: Any) -> int:
 
 
 def _name_validator(pattern: re.Pattern[str], expected: str) -> Callable[[Any], str]:
-    """Return a validator for names that match ``pattern``. ``expected`` describes valid names in errors."""
 
     def validate(value: Any) -> str:
         """Return the name if it is valid, or raise PydanticCustomError with a suggested spelling."""

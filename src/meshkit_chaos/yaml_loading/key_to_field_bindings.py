@@ -72,7 +72,6 @@ def field_default(field: Value) -> Value:
 
 @cache
 def _struct_defaults(kind: type[Struct]) -> dict[str, Any]:
-    """Return the default of each optional field of a struct type."""
     optional = (field for field in structs.fields(kind) if not field.required)
     return {field.name: field.default_factory() if field.default is NODEFAULT else field.default for field in optional}
 

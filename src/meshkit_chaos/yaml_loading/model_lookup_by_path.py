@@ -60,7 +60,6 @@ def _union_variants(annotation: Any) -> Iterator[Any]:
 
 
 def _variant_with_tag(annotation: Any, tag: str) -> Any:
-    """Return the union variant that has the given tag, or None."""
     origin = get_origin(annotation)
     if origin is Annotated:
         if Tag(tag) in get_args(annotation):
@@ -72,5 +71,4 @@ def _variant_with_tag(annotation: Any, tag: str) -> Any:
 
 
 def _is_model(annotation: Any) -> bool:
-    """Return whether a type is a ``StrictModel`` subclass."""
     return isinstance(annotation, type) and issubclass(annotation, StrictModel)

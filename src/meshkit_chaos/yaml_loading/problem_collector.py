@@ -56,7 +56,6 @@ class ProblemCollector:
         self.problems.append(problem)
 
     def line(self, place: KeyPath) -> int:
-        """Return the line number of the value at a key path."""
         return line_and_column(self.root, place)[0]
 
 
@@ -83,5 +82,4 @@ class Location(Struct, frozen=True, gc=False):
 
     @property
     def line(self) -> int:
-        """The line number of this location."""
         return self.findings.line(self.place)

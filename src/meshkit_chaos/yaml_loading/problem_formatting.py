@@ -39,7 +39,6 @@ def render_problems(problems: Iterable[Problem], sources: Mapping[str, bytes]) -
 
 
 def _format_problem(problem: Problem, lines: list[str]) -> str:
-    """Format one problem with its source line, a caret and its hint."""
     head = (
         f"{sanitise_for_terminal(problem.location)}: {problem.severity}: {sanitise_for_terminal(problem.message)} "
         f"[{problem.rule}]\n"
@@ -80,7 +79,6 @@ def github_annotations(problems: Iterable[Problem]) -> str:
 
 
 def _format_annotation(problem: Problem) -> str:
-    """Format one problem as a GitHub workflow command."""
     place = f",line={problem.line},col={problem.column}" if problem.line else ""
     hint = f" (hint: {problem.hint})" if problem.hint else ""
     message = f"{problem.message}{hint} [{problem.rule}]"
@@ -88,10 +86,8 @@ def _format_annotation(problem: Problem) -> str:
 
 
 def _escape_command_data(text: str) -> str:
-    """Escape the message of a GitHub workflow command."""
     return text.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")
 
 
 def _escape_command_property(text: str) -> str:
-    """Escape a property value of a GitHub workflow command."""
     return _escape_command_data(text).replace(":", "%3A").replace(",", "%2C")

@@ -29,7 +29,6 @@ class LoadResult(Generic[Value]):
 
     @property
     def errors(self) -> tuple[Problem, ...]:
-        """The problems in the loaded file that are errors, as opposed to warnings."""
         return tuple(problem for problem in self.problems if problem.severity == "error")
 
 

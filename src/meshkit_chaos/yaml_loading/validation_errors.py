@@ -134,7 +134,6 @@ def _mapping_at(data: Any, place: KeyPath) -> Mapping[str, Any]:
 
 
 def _describe_error(error: Mapping[str, Any], *, model: type[StrictModel], suggestion: str | None) -> tuple[str, str]:
-    """Return the message and hint for a pydantic validation error."""
     kind, place, context, value = error["type"], error["loc"], error.get("ctx", {}), error.get("input")
     match kind:
         case "extra_forbidden":
@@ -192,7 +191,6 @@ def _wrong_type_hint(kind: str, value: object) -> str:
 
 
 def _describe_invalid_choice(value: object, expected: Iterable[str]) -> tuple[str, str]:
-    """Return the message and hint for a value that is not one of the allowed choices."""
     names = list(expected)
     near = close_names(value, names) if isinstance(value, str) else []
     hint = f"did you mean {near[0]!r}?" if near else ""
@@ -205,7 +203,6 @@ def _last_key(place: KeyPath) -> str:
 
 
 def _missing_key_hint(model: type[StrictModel], place: KeyPath) -> str:
-    """Return a hint for a missing key: an example value, or else the key's description."""
     parent = model_at(model, place[:-1])
     field = fields_by_key(parent).get(str(place[-1])) if parent is not None else None
     if field is None:

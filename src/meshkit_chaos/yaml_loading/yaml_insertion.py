@@ -76,7 +76,6 @@ class FlowCollection(NamedTuple):
 
 
 def _format_json_pairs(mapping: dict[str, Any]) -> list[str]:
-    """Format each entry of a mapping as ``"key": value``."""
     return [
         f"{json.dumps(name, ensure_ascii=False)}: {json.dumps(value, ensure_ascii=False)}" for name, value in mapping.items()
     ]
@@ -155,7 +154,6 @@ def _insert_first_entry(text: str, root: YamlNode, key: str, block: str) -> str:
 
 
 def _append_block_style(text: str, root: YamlNode, key: str, block: str) -> str:
-    """Return the YAML text with ``block`` appended to the indented list or mapping under ``key``."""
     node = root.child(key)
     assert node is not None
     lines = text.splitlines()

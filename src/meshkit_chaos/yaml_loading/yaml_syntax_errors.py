@@ -66,7 +66,6 @@ def _describe_space(character: str) -> tuple[str, str]:
 
 
 def _error_offset(error: yaml.YAMLError, text: str, mark_name: str = "problem_mark") -> int:
-    """Return the character offset of a YAML error in the text."""
     mark = getattr(error, mark_name, None) or getattr(error, "context_mark", None)
     return min(mark.index, len(text)) if mark is not None else 0
 

@@ -93,7 +93,6 @@ def _format_key(key: str, value: object) -> str:
 
 
 def format_flow(value: object) -> str:
-    """Format a value as YAML on one line, with escapes for line breaks."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{key}: {format_flow(item)}" for key, item in value.items()) + "}"
     if isinstance(value, list):

@@ -46,7 +46,6 @@ def find_fitting_packs(members: Sequence[Service]) -> list[str]:
 
 
 def guesses_as_json(draft: Draft) -> dict[str, object]:
-    """Return the guesses as plain data."""
     layout = draft.layout
     return {
         "members": [{"name": name, "ports": draft.ports[one.name]} for one in layout.members for name in one.member_names],
@@ -59,7 +58,6 @@ def guesses_as_json(draft: Draft) -> dict[str, object]:
 
 
 def describe_guesses(draft: Draft) -> Iterator[str]:
-    """Yield the guesses as lines of text."""
     layout = draft.layout
     by_ports: dict[str, list[str]] = {}
     for member in layout.members:

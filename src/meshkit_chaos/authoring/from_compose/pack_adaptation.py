@@ -47,7 +47,6 @@ def add_pack(draft: Draft, pack: Pack) -> None:
 
 
 def add_pack_files(draft: Draft, pack: Pack, adapt: Callable[[Draft], None]) -> None:
-    """Add a pack's base file, and its scenarios as changed by ``adapt``."""
     files = pack.read_files()
     draft.base = f"{pack.name}-base.yaml"
     draft.files = {name: text for name, text in files.items() if re.fullmatch(r"chaos-scenarios[\w-]*\.yaml", name)}
@@ -65,7 +64,6 @@ def rewrite(draft: Draft, pattern: str, replacement: str | Callable[[re.Match[st
 
 
 def set_threshold(draft: Draft, indicator: str, good: str) -> None:
-    """Set the ``good`` key of an indicator in all files of the draft."""
     rewrite(draft, rf"^(  {indicator}:\n(?:    .*\n)*?    good: ).*", rf'\1"{good}"')
 
 

@@ -51,7 +51,6 @@ def reference_of(workload: KubeObject) -> str:
 
 
 def read_containers(workload: KubeObject, snapshot: Snapshot) -> list[Container]:
-    """Describe the containers of a workload, under their own names."""
     return [_read_container(spec, workload, snapshot) for spec in dig(workload, "spec.template.spec.containers")]
 
 

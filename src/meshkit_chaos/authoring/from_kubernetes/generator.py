@@ -63,7 +63,6 @@ def generate_files(snapshot: Snapshot, *, pack: Pack | None, members: Sequence[s
 
 
 def first_command(draft: Draft) -> str:
-    """Return the command that gives the first verdict."""
     writes = "\nworkloads:" in draft.files[SCENARIOS] or any("writes: true" in text for text in draft.files.values())
     return "meshkit-chaos run --tag smoke" + " --allow-writes" * writes
 

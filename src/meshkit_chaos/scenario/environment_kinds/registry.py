@@ -28,7 +28,6 @@ class KindPackages(NamedTuple):
 
 
 def _built_in_packages(name: str) -> KindPackages:
-    """Return the package names of a built-in environment kind."""
     return KindPackages(f"meshkit_chaos.scenario.environment_kinds.{name}", f"meshkit_chaos.environments.kinds.{name}")
 
 

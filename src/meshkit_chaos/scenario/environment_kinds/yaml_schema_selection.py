@@ -39,12 +39,10 @@ def select_grammar(data: Any, at: Location) -> tuple[type[EnvironmentText], Any]
 
 
 def describe_kinds() -> str:
-    """Return a description of every environment kind, for error messages and the reference."""
     return " ".join(f"`{name}`: {file_format_of(name).summary}." for name in KINDS)
 
 
 def _keys_of_kind(name: str) -> set[str]:
-    """Return the top-level YAML keys that an environment kind accepts."""
     return set(fields_by_key(file_format_of(name).grammar))
 
 

@@ -89,7 +89,6 @@ def _lint_tolerance(objective: Objective, baseline: Duration, at: Location) -> N
 
 
 def _lint_duplicate_ids(objectives: tuple[Objective, ...], places: tuple[Location, ...]) -> None:
-    """Report each objective of a scenario whose id an earlier objective already has."""
     first: dict[str, int] = {}
     for number, objective in enumerate(objectives):
         if objective.id in first:

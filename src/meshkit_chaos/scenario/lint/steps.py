@@ -29,7 +29,6 @@ from meshkit_chaos.yaml_loading.problem_collector import Location
 
 
 def lint_steps(draft: ScenarioDraft, environment: EnvironmentDescription | None) -> None:
-    """Run all lint rules on a scenario's steps."""
     faults = [placed for placed in draft.steps if isinstance(placed.step, FaultStep)]
     _lint_duplicate_ids(draft.steps)
     places = {id(placed.step): placed.at for placed in draft.steps}
@@ -47,7 +46,6 @@ def lint_steps(draft: ScenarioDraft, environment: EnvironmentDescription | None)
 
 
 def _lint_duplicate_ids(steps: Iterable[LocatedStep]) -> None:
-    """Report each step of a scenario whose id an earlier step already has."""
     first: dict[str, Location] = {}
     for placed in steps:
         if placed.step.id in first:

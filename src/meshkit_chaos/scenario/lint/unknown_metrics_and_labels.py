@@ -99,7 +99,6 @@ def _lint_matcher(
 
 
 def _lint_grouping_labels(query: Query, exported: ExportedSeries, *, known: frozenset[str], at: Location) -> None:
-    """Warn about ``by (…)`` labels that none of the query's series has."""
     metrics = [name for name in query.metric_names if name in exported.series]
     if not metrics or set(query.metric_names) & known:
         return
@@ -112,6 +111,5 @@ def _lint_grouping_labels(query: Query, exported: ExportedSeries, *, known: froz
 
 
 def _hint_for_unknown_name(at: Location, name: str, known: Iterable[str]) -> str:
-    """Return a hint with the closest known name, or else a list of the available names."""
     names = sorted(known)
     return at.suggest(name, names) or f"available: {', '.join(names[:_MAX_NAMES_IN_HINT]) or 'none'}"

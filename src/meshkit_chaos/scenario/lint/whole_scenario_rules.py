@@ -269,7 +269,6 @@ def lint_scenarios(
 
 
 def _lint_indicator_references(draft: ScenarioDraft, names: Mapping[str, None]) -> None:
-    """Report references to indicators that are not defined."""
     for name, at in draft.uses:
         if name not in names:
             hint = at.suggest(name, names) or f"known: {', '.join(islice(names, 8)) or 'none'}"
@@ -354,7 +353,6 @@ def lint_plans(drafts: list[ScenarioDraft], environment: EnvironmentDescription,
 
 
 def lint_unused_indicators(drafts: list[ScenarioDraft], measured: Mapping[str, AnalysedIndicator], *, at: Location) -> None:
-    """Warn about indicators that no scenario uses."""
     used = with_probe_dependencies((name for draft in drafts for name, _ in draft.uses), measured)
     for name in measured:
         if name not in used:

@@ -92,7 +92,6 @@ class HttpText(StrictModel):
         return self
 
     def value(self) -> HttpCheck:
-        """Convert these YAML settings to a frozen HTTP check."""
         return build_value(HttpCheck, self, url=self.url)
 
 
@@ -152,7 +151,6 @@ class TcpText(StrictModel):
         return self
 
     def value(self) -> TcpCheck:
-        """Convert these YAML settings to a frozen TCP check."""
         return build_value(TcpCheck, self, address=self.address)
 
 
@@ -183,7 +181,6 @@ class CheckText(StrictModel):
         raise PydanticCustomError("missing_one", "{said}", {"said": message, "hint": ""})
 
     def value(self) -> Check:
-        """Convert to the frozen HTTP, TCP or command check."""
         request = self.http or self.tcp
         check = request.value() if request is not None else CommandCheck(argv=self.command or ())
         return structs.replace(check, writes=True) if self.writes else check

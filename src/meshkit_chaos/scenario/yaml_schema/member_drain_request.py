@@ -17,5 +17,4 @@ class DrainText(CheckText):
     within: PositiveDuration | None = optional_key("The timeout for draining a member.", DrainSettings.within)
 
     def to_drain_settings(self) -> DrainSettings:
-        """Convert these YAML settings to the frozen settings for draining a member."""
         return build_value(DrainSettings, self, check=self.value(), until=self.until.value() if self.until else None)

@@ -137,7 +137,6 @@ class AlwaysText(_InvariantText):
     )
 
     def value(self) -> Objective:
-        """Convert these YAML settings to a frozen objective."""
         name, tolerate = self.id or f"always-{self.always}", self.tolerate or Duration(0)
         return build_value(Objective, self, id=name, form="always", indicator=self.always, tolerate=tolerate)
 
@@ -154,7 +153,6 @@ class ConsistentText(_InvariantText):
     )
 
     def value(self) -> Objective:
-        """Convert these YAML settings to a frozen objective."""
         name, within = self.id or f"consistent-{self.consistent}", self.lose or Duration(0)
         return build_value(Objective, self, id=name, form="consistent", indicator=self.consistent, within=within)
 

@@ -50,7 +50,6 @@ NEVER = "never"
 
 
 def _validation_error(message: str, hint: str = "") -> PydanticCustomError:
-    """Build the pydantic error for an invalid number or duration in YAML, with a message and a hint for the user."""
     return PydanticCustomError("quantity", "{said}", {"said": message, "hint": hint})
 
 
@@ -94,7 +93,6 @@ NonNegativeNumber = Annotated[float, Field(ge=0), BeforeValidator(lambda given: 
 
 
 def _wrap_mapping_in_list(value: object) -> object:
-    """Wrap a single mapping in a list, and return any other value unchanged."""
     return [value] if isinstance(value, dict) else value
 
 
@@ -336,7 +334,6 @@ class WorldText(StrictModel):
 
 
 def _wrap_string_in_list(value: object) -> object:
-    """Wrap a single string in a list, and return any other value unchanged."""
     return [value] if isinstance(value, str) else value
 
 

@@ -247,7 +247,6 @@ class RevertText(StrictModel):
 
 
 def _wrap_mapping_in_list(value: object) -> object:
-    """Wrap a single mapping in a list, and return any other value unchanged."""
     return [value] if isinstance(value, dict) else value
 
 

@@ -56,7 +56,6 @@ class MemberText(StrictModel):
 
 
 def _members_union_tag(value: Any) -> str | None:
-    """Return the pydantic union tag for a YAML ``members`` value (a count or a list), or None if it is neither."""
     return TAG_PREFIX + ("counted" if isinstance(value, dict) else "listed") if isinstance(value, dict | list) else None
 
 

@@ -60,7 +60,6 @@ def _validate_port_name(name: object) -> None:
 
 
 def _validation_error(message: str, hint: str = "") -> PydanticCustomError:
-    """Build the pydantic error for an invalid YAML value, with a message and a hint for the user."""
     return PydanticCustomError("text", "{said}", {"said": message, "hint": hint})
 
 
@@ -105,5 +104,4 @@ class ReadyText(CheckText):
     )
 
     def ready(self) -> ReadinessCheck:
-        """Convert these YAML settings to a frozen readiness check."""
         return build_value(ReadinessCheck, self, check=self.value())

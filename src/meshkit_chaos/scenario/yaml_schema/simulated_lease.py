@@ -42,7 +42,6 @@ class LeaseText(StrictModel):
     )
 
     def value(self) -> LeaderLease:
-        """Convert these YAML settings to the frozen description of a simulated leader's lease."""
         return build_value(LeaderLease, self, lasting=self.lasting, renewed=self.renewed)
 
 

@@ -104,7 +104,6 @@ def _lint_expectation(text: ExpectedText, *, at: Location) -> None:
 
 
 def _build_expected_result(text: ExpectedText) -> ExpectedResult:
-    """Convert the ``expect`` mapping of a scenario test to its frozen value."""
     return ExpectedResult(
         verdict=text.verdict,
         environment=text.environment,

@@ -23,7 +23,6 @@ _ARGUMENTS: Final = {"add": ("value",), "write": ("value",), "enqueue": ("value"
 
 
 def build_workloads(texts: Mapping[str, WorkloadText], *, at: Location, context: LintContext) -> dict[str, Workload]:
-    """Build and lint every workload of a scenario file, by name."""
     return {name: _build_workload(name, text, at=at.child(name), context=context) for name, text in texts.items()}
 
 

@@ -54,7 +54,6 @@ def _expand_replicas(entry: str | MemberText | ReplicatedMembers) -> list[str | 
 
 
 def _expand_members(text: ComposeText, *, first_only: bool = False) -> ComposeText:
-    """Return the file with every replica as a member of its own, or only the first replica of each service."""
     if isinstance(text.members, CountedMembers):
         return text
     entries = text.members if isinstance(text.members, list) else [text.members]
@@ -86,7 +85,6 @@ def _build_description(text: ComposeText, shared: EnvironmentDescription) -> Env
 
 
 def _build_non_member(description_type: type[NonMember], text: OtherServiceText) -> NonMember:
-    """Build the description of a Compose service that is a client or a dependency."""
     ready = text.ready.ready() if text.ready else None
     return description_type(name=text.name, command=(), ports=tuple(text.ports or ()), metrics=text.metrics or "", ready=ready)
 
@@ -97,7 +95,6 @@ def _build_client(text: ClientServiceText) -> ClientDescription:
 
 
 def _lint_description(text: ComposeText, description: EnvironmentDescription, at: Location) -> None:
-    """Report problems that are specific to a Compose environment."""
     known, binaries = template_names_of(description), description.binaries
     text = _expand_members(text, first_only=True)  # one member for each entry, so that problems point at their entries
     entries = structs.replace(description, members=build_members(text))

@@ -16,7 +16,6 @@ from meshkit_chaos.slo import Duration
 
 
 def compose_settings_of(description: EnvironmentDescription) -> ComposeSettings:
-    """Return the Docker Compose settings of an environment of ``kind: compose``."""
     return description.settings_as(ComposeSettings)
 
 

@@ -71,7 +71,6 @@ def _build_members(entry: WorkloadText, text: KubernetesText) -> Iterator[Member
 
 
 def _build_description(text: KubernetesText, shared: EnvironmentDescription) -> EnvironmentDescription:
-    """Complete the shared environment description with the members and settings of Kubernetes workloads."""
     entries, dependencies = _member_entries(text), text.dependencies or []
     groups = (*map(_build_group, entries), *map(_build_group, dependencies))
     mesh = build_value(
@@ -100,7 +99,6 @@ def _build_description(text: KubernetesText, shared: EnvironmentDescription) -> 
 
 
 def _lint_description(text: KubernetesText, description: EnvironmentDescription, at: Location) -> None:
-    """Report problems that are specific to a Kubernetes environment."""
     lint_ports(text, description, at, numbered=True)
     if text.namespace is None and text.deploy is None:
         hint = "add `namespace: mesh` for a running system, or `deploy: {manifests: [k8s/]}`"

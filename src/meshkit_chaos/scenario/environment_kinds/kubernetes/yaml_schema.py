@@ -71,7 +71,6 @@ class DependencyWorkloadText(_ContainerText):
 
 
 def _members_union_tag(value: Any) -> str | None:
-    """Return the pydantic union tag for a YAML ``members`` value, or None if it has no valid form."""
     return TAG_PREFIX + "workload" if isinstance(value, dict) else TAG_PREFIX + "listed" if isinstance(value, list) else None
 
 

@@ -82,5 +82,4 @@ def _lint_key_in_logs(certificates: CertificateSettings, logs: tuple[str, ...], 
 
 
 def _path_segments(path: str) -> list[str]:
-    """Split a path at slashes, and drop empty and ``.`` segments."""
     return [segment for segment in path.split("/") if segment not in {"", "."}]

@@ -120,14 +120,12 @@ def lint_programs(text: ProcessText, description: EnvironmentDescription, at: Lo
 
 
 def _lint_description(text: ProcessText, description: EnvironmentDescription, at: Location) -> None:
-    """Report problems that are specific to a process environment."""
     lint_programs(text, description, at)
     _lint_missing_commands(text, description, at)
     _lint_network(description, at)
 
 
 def _lint_missing_commands(text: ProcessText, description: EnvironmentDescription, at: Location) -> None:
-    """Report members and dependencies that have no command."""
     hint = "command: [program, argument, …]"
     overrides = list(members_with_overrides(text, description, at))
     if text.command is None and not overrides:

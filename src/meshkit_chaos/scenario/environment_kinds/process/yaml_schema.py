@@ -69,7 +69,6 @@ class NetworkText(StrictModel):
 
 
 def _network_union_tag(value: Any) -> str | None:
-    """Return the pydantic union tag for a YAML ``network`` value (a word or a mapping), or None if it is neither."""
     return TAG_PREFIX + ("settings" if isinstance(value, dict) else "word") if isinstance(value, dict | str) else None
 
 

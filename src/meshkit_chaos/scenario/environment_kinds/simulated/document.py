@@ -17,7 +17,6 @@ from meshkit_chaos.yaml_loading.problem_collector import Location
 
 
 def _build_description(text: SimulationText, shared: EnvironmentDescription) -> EnvironmentDescription:
-    """Complete the shared environment description with the programs and timing of a simulated system."""
     settings = text.simulated or SimulatedText()
     lease = settings.lease.value() if settings.lease else None
     election = settings.election or (Duration(0) if lease else field_default(SimulatedMesh.election))
