@@ -12,10 +12,9 @@ import time
 from importlib.resources import files
 from pathlib import Path
 
-from meshkit_chaos.campaign.scenario_loop import RunRequest
 from meshkit_chaos.cli.demo import as_simulated
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.execution.environment_per_run import RunObservers, SimulatedRunTarget
+from meshkit_chaos.execution.environment_per_run import RunObservers, ScheduledRun, SimulatedRunTarget
 from meshkit_chaos.plan import make_plan
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal
@@ -49,7 +48,7 @@ def run(steps: str, folder: Path) -> tuple[float, int, int]:
     place = SimulatedRunTarget(lab(), {}, RunObservers())
     plan = make_plan(file.value.scenarios[0], place.description, place.capabilities, seed=1)
     start = time.perf_counter()
-    place.execute(plan, RunRequest(run="01JZZZZZZZZZZZZZZZZZZZZZZZ", folder=folder, repeat=1, subject={}))
+    place.execute(plan, ScheduledRun(run="01JZZZZZZZZZZZZZZZZZZZZZZZ", folder=folder, repeat=1, subject={}))
     took = time.perf_counter() - start
     record = read_record(folder)
     return took, len(record.entries), sum(len(rounds) for rounds in record.samples.rounds.values())

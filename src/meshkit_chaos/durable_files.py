@@ -52,3 +52,20 @@ def write_durably(path: Path, data: bytes) -> None:
         os.close(descriptor)
     temporary.replace(path)
     sync_folder(path.parent)
+
+
+def write_derived(path: Path, data: bytes) -> None:
+    """Atomically write a file that is derived from the records, such as a verdict or report.
+
+    The results directory may come from another machine, so symbolic links at the destination are not followed.
+    """
+    temporary = path.with_name(f".{path.name}.new")
+    try:
+        temporary.unlink(missing_ok=True)
+        with temporary.open("xb") as file:
+            file.write(data)
+        temporary.replace(path)
+    except OSError:
+        with contextlib.suppress(OSError):
+            temporary.unlink(missing_ok=True)
+        raise

@@ -20,9 +20,9 @@ from meshkit_chaos.campaign.invocation_event_log import (
     read_invocation_log,
 )
 from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.campaign.scenario_loop import RunRequest
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.errors import CannotRun, EnvironmentDirty, JournalDamaged, JournalUnwritable, UsageError
+from meshkit_chaos.execution.environment_per_run import ScheduledRun
 from meshkit_chaos.plan import Plan
 
 SECOND_SCENARIO = scenario_text(more="tags: [slow]").replace("id: leader-killed", "id: leader-killed-again")
@@ -108,7 +108,7 @@ class _FailingRuns(Staged):
         super().__init__()
         self.failing = failing
 
-    def execute(self, plan: Plan, run: RunRequest) -> None:
+    def execute(self, plan: Plan, run: ScheduledRun) -> None:
         def pages(member, path, answer, seconds):  # type: ignore[no-untyped-def]  # signature of Staged.pages
             lost = run.repeat in self.failing and path == "/metrics" and seconds > 4
             return type(answer)(200, text=answer.text.replace("is_leader 1", "is_leader 0")) if lost else answer
@@ -124,7 +124,7 @@ class _RejectingFirstRun(Staged):
         super().__init__()
         self.error: Exception | None = error
 
-    def execute(self, plan: Plan, run: RunRequest) -> None:
+    def execute(self, plan: Plan, run: ScheduledRun) -> None:
         error, self.error = self.error, None
         if error is not None:
             raise error

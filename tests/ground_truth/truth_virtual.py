@@ -24,7 +24,7 @@ from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
 from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
@@ -91,7 +91,7 @@ def run_case(case: Case, plan: Plan, system_type: type[TrueSystem] = TrueSystem)
         )
 
     with tempfile.TemporaryDirectory(dir=_MEMORY) as temporary:
-        order = RunRequest(
+        order = RunSetup(
             run=system.marker,
             plan=plan,
             folder=Path(temporary) / "run",

@@ -65,7 +65,7 @@ class RunLosingItsLease:
             lose()
             self.held.renew()
 
-        self.execute = self.held.guard(Staged(interfere=on_nth_event(ev.FaultInjected, taken_away)).execute)
+        self.execute = self.held.guarding_run()(Staged(interfere=on_nth_event(ev.FaultInjected, taken_away)).execute)
 
 
 def test_a_lost_lease_aborts_the_run(tmp_path: Path, caplog: pytest.LogCaptureFixture, golden) -> None:

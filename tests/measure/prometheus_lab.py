@@ -18,7 +18,7 @@ from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.execution.environment_per_run import build_sampler, compute_environment_class
 from meshkit_chaos.execution.prometheus_grafana_setup import build_grafana_annotator
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -87,7 +87,7 @@ async def run_in_lab(
     assert loaded.value is not None, loaded.problems
     plan = make_plan(loaded.value.scenarios[0], description, capabilities_of(description), seed=seed)
     annotator = build_grafana_annotator(description, environment, clock)
-    order = RunRequest(
+    order = RunSetup(
         run=ulid(clock), plan=plan, folder=folder, environment=environment, deployed=False, environment_id=LAB,
         environment_folder=str(environment_folder(LAB)), environment_class=compute_environment_class(description), subject={},
         repeat=1, make_sampler=lambda: build_sampler(plan, environment, clock, annotator),

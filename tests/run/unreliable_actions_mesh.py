@@ -21,7 +21,7 @@ from meshkit_chaos.execution.environment_per_run import build_sampler
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, MemberState, Start, lever_name
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
 from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.slo import Duration
 
@@ -132,9 +132,9 @@ def run_on_unreliable_mesh(
     return FinishedRun(folder=folder, plan=plan, record=record, verdict=judge(record), staged=Staged()), mesh
 
 
-def make_run_request(plan: Plan, mesh: UnreliableMesh, clock: VirtualClock, folder: Path) -> RunRequest:
+def make_run_request(plan: Plan, mesh: UnreliableMesh, clock: VirtualClock, folder: Path) -> RunSetup:
     within_reach = structs.replace(plan, environment=structs.replace(plan.environment, kind="simulated"))
-    return RunRequest(
+    return RunSetup(
         run=RUN,
         plan=plan,
         folder=folder,

@@ -13,24 +13,25 @@ import textwrap
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from types import SimpleNamespace
 
 import httpx2
 
-from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
-from meshkit_chaos.campaign.scenario_loop import RunRequest as ScheduledRun
+from meshkit_chaos.campaign.scenario_loop import Campaign, Provenance, run_campaign
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.clock import Clock, ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour, SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.execution.environment_per_run import build_sampler
+from meshkit_chaos.execution.environment_per_run import ScheduledRun, build_sampler
 from meshkit_chaos.execution.report_file_writer import report_results
+from meshkit_chaos.execution.run_request import BuildUnderTest, RunRequest, TargetOptions, Timing
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.metric_collection.machine_load import MachineSource
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
 from meshkit_chaos.run.sample_collection import FLUSH_IN_VIRTUAL_TIME_S
-from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.stored_run_reader import read_record
@@ -162,7 +163,7 @@ class Staged:
             plan.environment, clock, marker=run.run, misbehaviour=self.misbehaviour, pages=self.pages, now=self.loop.time
         )
         self.environment.delay = self.delay
-        order = RunRequest(
+        order = RunSetup(
             run=run.run,
             plan=plan,
             folder=run.folder,
@@ -180,7 +181,7 @@ class Staged:
         )
         run_in_virtual_time(self.loop, self._work(order, clock))
 
-    async def _work(self, order: RunRequest, clock: VirtualClock) -> ev.Outcome:
+    async def _work(self, order: RunSetup, clock: VirtualClock) -> ev.Outcome:
         self.before(self.mesh)
         if not self.deployed:
             await self.mesh.deploy()
@@ -298,22 +299,19 @@ def invoke(
     lab = parse_test_environment(environment)
     file = parse_test_scenarios(text or scenario_file_text(), lab)
     listener, staged = RecordingListener(), staged or Staged()
+    request = RunRequest(
+        target=TargetOptions(file=Path("chaos-scenarios.yaml")),
+        timing=Timing(seed=seed, control=control, retries=retries),
+        build=BuildUnderTest(labels={"version": "1"}),
+    )
     campaign = Campaign(
-        out=out,
+        request=request,
         scenarios=file.scenarios,
-        environment=lab,
-        capabilities=capabilities_of(lab),
-        seed=seed,
-        subject={"version": "1"},
-        selection=(),
-        file="chaos-scenarios.yaml",
-        file_digest=file.digest,
-        execute=staged.execute,
+        target=SimpleNamespace(description=lab, capabilities=capabilities_of(lab), execute=staged.execute),
+        out=out,
+        provenance=Provenance(file="chaos-scenarios.yaml", file_digest=file.digest, previous_ids=file.was),
         listener=listener,
         stop_reason=stopped,
-        control=control,
-        retries=retries,
-        previous_ids=file.was,
     )
     run_campaign(campaign, ManualClock())
     return finish_invocation(out, told=listener.told)

@@ -20,7 +20,7 @@ from meshkit_chaos.execution.environment_per_run import build_sampler
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.single_run_orchestration import RunRequest, _build_started_event
+from meshkit_chaos.run.single_run_orchestration import RunSetup, _build_started_event
 from meshkit_chaos.run.state_machine_event_loop import Engine
 from meshkit_chaos.run.watchdog_main import earliest_deadline
 from meshkit_chaos.run_journal import events as ev
@@ -146,8 +146,8 @@ class _Stage:
             return await self.engine.run()
         return None
 
-    def _order(self) -> RunRequest:
-        return RunRequest(
+    def _order(self) -> RunSetup:
+        return RunSetup(
             run=RUN,
             plan=self.plan,
             folder=self.folder,

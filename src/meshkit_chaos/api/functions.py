@@ -15,11 +15,23 @@ from meshkit_chaos.api.worker_process_tasks import hold_environment, run_job, te
 from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.report_file_writer import ReportedResults
-from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, MAX_SEED, RunOptions, TargetOptions, choose_seed
+from meshkit_chaos.execution.run_request import (
+    MAX_REPEAT,
+    MAX_SEED,
+    BuildUnderTest,
+    Locking,
+    Permissions,
+    RunRequest,
+    Selection,
+    TargetOptions,
+    Timing,
+    choose_seed,
+)
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.commit_name_resolution import pin_subject
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256
+from meshkit_chaos.gate.retest import read_known_failures
 from meshkit_chaos.gate.shared_history import find_shared_history
 from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import POLICY, SCENARIOS, load_checked_scenarios, load_scenarios_alone
@@ -91,23 +103,18 @@ def run(
         file=_required_path("file", file),
         environment=environment.id if isinstance(environment, Environment) else _optional_str(environment),
         variables=_stringify_values(variables),
-        allow_commands=allow_commands,
-        allow_writes=allow_writes,
-        allow_upgrade=allow_upgrade,
-        allow_cordon=allow_cordon,
-        wait=_parse_duration_argument("wait", wait),
-        history=_resolve_history_location(history),
+        allow=Permissions(commands=allow_commands, writes=allow_writes, upgrade=allow_upgrade, cordon=allow_cordon),
+        locking=Locking(wait=_parse_duration_argument("wait", wait), history=_resolve_history_location(history)),
     )
-    options = RunOptions(
-        selection=scenarios,
-        tags=(tags,) if isinstance(tags, str) else tuple(tags),
-        seed=choose_seed(seed, None),
-        repeat=repeat,
-        retries=retries,
-        subject=pin_subject(_stringify_values(subject), Path()) if subject else {},
+    request = RunRequest(
+        target=target,
+        selection=Selection(patterns=scenarios, tags=(tags,) if isinstance(tags, str) else tuple(tags)),
+        timing=Timing(seed=choose_seed(seed, None), repeat=repeat, retries=retries),
+        build=BuildUnderTest(labels=pin_subject(_stringify_values(subject), Path()) if subject else {}),
+        known_failures=read_known_failures(),
         out=_optional_path(out),
     )
-    with Worker(run_job, target, options, context=context) as worker:
+    with Worker(run_job, request, context=context) as worker:
         return worker.receive(Result, cancel=cancel)
 
 

@@ -14,7 +14,8 @@ from meshkit_chaos.environments.syscalls import die_with_parent
 from meshkit_chaos.execution.busy_retry import retry_while_busy
 from meshkit_chaos.execution.persistent_environment_runs import attach_environment
 from meshkit_chaos.execution.persistent_environments import deploy_persistent, stop_persistent
-from meshkit_chaos.execution.run_command_orchestration import ZERO_DURATION, RunOptions, TargetOptions, run_scenarios
+from meshkit_chaos.execution.run_command_orchestration import run_scenarios
+from meshkit_chaos.execution.run_request import ZERO_DURATION, RunRequest
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
@@ -24,13 +25,13 @@ _TEARDOWN_WAIT = Duration.parse("5m")
 """How long the teardown waits for a run that is still rolling back on the environment."""
 
 
-def run_job(caller: Caller, target: TargetOptions, options: RunOptions) -> None:
+def run_job(caller: Caller, request: RunRequest) -> None:
     """Run scenarios in the API's worker process, and send the result to the calling process.
 
     If the caller dies, the run is aborted and rolled back, as on SIGTERM.
     """
     die_with_parent(caller.pid, signal.SIGTERM)
-    with run_scenarios(target, options) as reported:
+    with run_scenarios(request) as reported:
         caller.send(to_result(reported))
 
 

@@ -15,11 +15,11 @@ from meshkit_chaos.bisect.search_algorithm import SearchSettings
 from meshkit_chaos.bisect.search_loop import RESUME_HINT, Bisection
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, open_commit_runner, this_machine
 from meshkit_chaos.bisect.untested_changes import describe_untested_changes
-from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import MAX_COMMITS
+from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import compute_environment_class
 from meshkit_chaos.git import git_output

@@ -24,7 +24,7 @@ from meshkit_chaos.bisect.commit_run_results import (
     extract_objective_results,
 )
 from meshkit_chaos.campaign.invocation_event_log import InvocationEnded, read_invocation_log
-from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
+from meshkit_chaos.campaign.scenario_loop import Campaign, Provenance, run_campaign
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.commit_builds.build_cache import BuildCache, derive_recipe
 from meshkit_chaos.commit_builds.commit_range import Commit
@@ -37,6 +37,7 @@ from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentDirty, U
 from meshkit_chaos.execution.crashed_run_cleanup import find_runs_to_recover
 from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunObservers, compute_environment_class, hide_secrets
 from meshkit_chaos.execution.last_release import with_release_before, with_release_of
+from meshkit_chaos.execution.run_request import BuildUnderTest, RunRequest, Selection, TargetOptions, Timing
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.input_files import (
     SCENARIOS,
@@ -166,25 +167,27 @@ class CommitRunner:
         name, start_ns = ulid(clock), clock.monotonic_ns()
         out = self.options.out / RECORDS / name
         note_results_directory(out)
+        request = RunRequest(
+            target=TargetOptions(file=self.options.file),
+            timing=Timing(seed=aim.seed, offset=Duration(aim.moment)),
+            selection=Selection(patterns=(scenario.id,)),
+            build=BuildUnderTest(labels={"commit": commit.id}),
+        )
         with (
             closing(DeployedRunTarget(environment, self.options.variables, RunObservers(), find_release=release)) as run_target,
             latch_signals() as signals,
         ):
             run_target.authorize_commands([scenario], allow=self.options.allow_commands)
             campaign = Campaign(
-                out=out,
+                request=request,
                 scenarios=(structs.replace(scenario, repeats=Repeats()),),
-                environment=run_target.description,
-                environment_class=compute_environment_class(run_target.description),
-                capabilities=run_target.capabilities,
-                seed=aim.seed,
-                moment=Duration(aim.moment),
-                subject={"commit": commit.id},
-                selection=(scenario.id,),
-                file=str(self.options.file),
-                file_digest=self.scenarios.digest,
-                execute=run_target.execute,
-                listener=_SilentListener(),
+                target=run_target,
+                out=out,
+                provenance=Provenance(
+                    file=str(self.options.file),
+                    file_digest=self.scenarios.digest,
+                    environment_class=compute_environment_class(run_target.description),
+                ),
                 once=True,
             )
             verdict = run_campaign(campaign, clock).runs[0]
@@ -201,14 +204,6 @@ class CommitRunner:
             started=not any(one.id == "deployed" and one.verdict == "not-run" for one in verdict.findings),
             cause=one_line(run_target.redactor.text(explain_indirect_failure(verdict))),
         )
-
-
-class _SilentListener:
-    """A listener for the progress of scenario runs that prints nothing, because the command logs one line for each run."""
-
-    def on_run_started(self, scenario: Scenario, number: int, *, is_retry: bool) -> None: ...
-    def on_verdict(self, verdict: Verdict) -> None: ...
-    def on_rejected(self, scenario: Scenario, reason: str) -> None: ...
 
 
 def this_machine() -> str:

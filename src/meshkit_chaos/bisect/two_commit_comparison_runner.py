@@ -21,11 +21,11 @@ from meshkit_chaos.bisect.paired_build_statistics import (
 from meshkit_chaos.bisect.result_json_types import CompareResult
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, describe_trial, open_commit_runner
 from meshkit_chaos.bisect.untested_changes import describe_untested_changes
-from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
+from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy, UsageError
 from meshkit_chaos.input_files import MODULES, read_document
 from meshkit_chaos.json_codec import encode_pretty

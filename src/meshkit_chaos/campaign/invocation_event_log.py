@@ -1,4 +1,4 @@
-"""The append-only log of an invocation, ``invocation.jsonl``.
+"""The layout of a results directory, and its append-only log ``invocation.jsonl``.
 
 Scenarios and runs are logged before they start, so that any that never ran can be reported as missing.
 """
@@ -19,6 +19,10 @@ from meshkit_chaos.scenario.model import Repeats
 from meshkit_chaos.tested_files.lists import FileList, Unconfirmed
 
 LOG: Final = "invocation.jsonl"
+DEFAULT_RESULTS: Final = Path("chaos-results")
+RUNS: Final = "runs"
+VERDICT: Final = "verdict.json"
+_CONTROL_NUMBER_OFFSET: Final = 100_000
 
 
 class AnnouncedScenario(Struct, frozen=True, kw_only=True):
@@ -163,3 +167,12 @@ def read_invocation_log(folder: Path) -> tuple[Line, ...]:
     if not lines or not isinstance(lines[0], InvocationStarted):
         raise JournalDamaged(f"{path} does not begin with invocation.started")
     return tuple(lines)
+
+
+def control_folder(run: Path) -> Path:
+    """Return the directory of the control run (a repeat without faults) that belongs to the run in this directory.
+
+    It is a sibling with a number that no ordinary run has, so that every version of meshkit-chaos copies it along with the
+    runs.
+    """
+    return run.with_name(str(_CONTROL_NUMBER_OFFSET + int(run.name)))

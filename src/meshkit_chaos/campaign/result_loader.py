@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -9,15 +10,19 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.campaign.invocation_event_log import (
+    RUNS,
+    VERDICT,
     InvocationStarted,
     RunAnnounced,
     RunEnded,
     ScenarioRefused,
+    control_folder,
     read_invocation_log,
 )
-from meshkit_chaos.campaign.scenario_loop import RUNS, control_folder
+from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import JournalDamaged, PluginError, UsageError
 from meshkit_chaos.faults.catalogue import CATALOGUE, plugin_error
+from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence, determine_environment_state
 from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
 from meshkit_chaos.judge.run_evaluation import judge
@@ -182,3 +187,12 @@ def _verdict_without_record(line: RunAnnounced, started: InvocationStarted, reje
         repeat=line.number,
         subject=started.subject,
     )
+
+
+def write_verdict(folder: Path, verdict: Verdict) -> None:
+    """Write a run's ``verdict.json``.
+
+    Write errors such as a full disk are ignored, because the verdict can always be derived again.
+    """
+    with contextlib.suppress(OSError):
+        write_derived(folder / VERDICT, encode_pretty(verdict))

@@ -33,7 +33,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler, unique_probes
 from meshkit_chaos.plan import Plan, fault_steps, make_plan, without_faults
 from meshkit_chaos.run.sample_collection import FLUSH_IN_VIRTUAL_TIME_S
-from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
 from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal.events import SignalReceived
 from meshkit_chaos.run_journal.stored_run_reader import read_record
@@ -142,7 +142,7 @@ def simulate_scenario(
         loop.close()
         return not_run_verdict(once, run=_RUN, reason=error.message, subject={})
     plan = without_faults(plan) if control else plan
-    run_in_virtual_time(loop, _run_and_close(_build_run_request(plan, environment, clock, folder), environment, clock))
+    run_in_virtual_time(loop, _run_and_close(_build_run_setup(plan, environment, clock, folder), environment, clock))
     record = read_record(folder)
     for _, received in record.of(SignalReceived):  # meant for the command; simulations send no signals
         signal.raise_signal(signal.Signals[received.signal])
@@ -180,7 +180,7 @@ def adapt_world_to_roles(world: World, scenario: Scenario) -> World:
     return structs.replace(world, out_of_order=(*world.out_of_order, lost))
 
 
-async def _run_and_close(request: RunRequest, environment: ScriptedEnvironment, clock: VirtualClock) -> None:
+async def _run_and_close(request: RunSetup, environment: ScriptedEnvironment, clock: VirtualClock) -> None:
     """Execute one run, and then close its simulated environment."""
     try:
         await run_once(request, clock)
@@ -188,11 +188,11 @@ async def _run_and_close(request: RunRequest, environment: ScriptedEnvironment, 
         await environment.close()
 
 
-def _build_run_request(plan: Plan, environment: ScriptedEnvironment, clock: VirtualClock, folder: Path) -> RunRequest:
+def _build_run_setup(plan: Plan, environment: ScriptedEnvironment, clock: VirtualClock, folder: Path) -> RunSetup:
     """Build the runner's input for one run in a simulated environment, without a watchdog."""
     metrics = plan.environment.metrics
     workloads = WorkloadRunner(plan, environment, clock, run=_RUN)
-    return RunRequest(
+    return RunSetup(
         run=_RUN,
         workloads=workloads,
         plan=plan,

@@ -11,12 +11,12 @@ from pathlib import Path
 
 from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.ci.given_build_job import plan_given_build
-from meshkit_chaos.ci.run_job import RunRequest, Target, list_targets, select_tags, with_trigger
+from meshkit_chaos.ci.run_job import RunJobOptions, Target, list_targets, select_tags, with_trigger
 from meshkit_chaos.ci.trusted_job import TrustedJob
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.execution.given_build import open_required_tests
 from meshkit_chaos.gate.announcements import Announcement, PlannedRuns, store_announcement
+from meshkit_chaos.gate.retest import open_required_tests
 from meshkit_chaos.gate.scenario_definition_types import Place
 from meshkit_chaos.git import cached_git_queries
 from meshkit_chaos.history.project_store_opener import open_history
@@ -26,7 +26,7 @@ from meshkit_chaos.project.settings import ProjectSettings, is_file_name
 from meshkit_chaos.tested_files.checkout import Checkout
 
 
-def announce_run(job: TrustedJob, request: RunRequest, *, build: str, environment: str | None, cluster: str | None) -> None:
+def announce_run(job: TrustedJob, request: RunJobOptions, *, build: str, environment: str | None, cluster: str | None) -> None:
     """Store in the shared history what ``ci run`` runs with the same options. Raises ChaosError."""
     request, project = with_trigger(request, job.context), _find_tested_project(job)
     if "pull-request" in (job.context.trigger, request.trigger):
@@ -62,7 +62,7 @@ def _find_tested_project(job: TrustedJob) -> ProjectSettings:
     return job.project
 
 
-def _plan_files(project: ProjectSettings, request: RunRequest, targets: list[Target]) -> Iterator[PlannedRuns]:
+def _plan_files(project: ProjectSettings, request: RunJobOptions, targets: list[Target]) -> Iterator[PlannedRuns]:
     """Yield the runs of the project's scenario files. The files are not read, because a job may generate them."""
     checkout = Checkout.containing(Path())
     assert checkout is not None
@@ -73,7 +73,7 @@ def _plan_files(project: ProjectSettings, request: RunRequest, targets: list[Tar
 
 @cached_git_queries()
 def _plan_build(
-    job: TrustedJob, request: RunRequest, build: str, targets: list[Target], *, is_named: bool
+    job: TrustedJob, request: RunJobOptions, build: str, targets: list[Target], *, is_named: bool
 ) -> tuple[str, tuple[PlannedRuns, ...]]:
     """Return the commit and the runs of ``ci run --build``."""
     # That job has the pipeline's own commit checked out, and this one has the trusted branch.

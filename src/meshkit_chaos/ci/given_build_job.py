@@ -11,13 +11,14 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.ci.job_context import JobContext
-from meshkit_chaos.ci.run_job import RunRequest, Target, ends_early, label_options, run_file, select_targets
+from meshkit_chaos.ci.run_job import RunJobOptions, Target, ends_early, label_options, run_file, select_targets
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.tested_binaries import BINARIES, build_and_keep
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.execution.given_build import choose_scenarios, open_required_tests, sharing_checkout
+from meshkit_chaos.execution.given_build import sharing_checkout
 from meshkit_chaos.gate.git_scenario_loader import GitScenarios
 from meshkit_chaos.gate.policy_data_model import Policy
+from meshkit_chaos.gate.retest import choose_scenarios, open_required_tests
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
 from meshkit_chaos.git import git_output
 from meshkit_chaos.logs import logger
@@ -29,7 +30,7 @@ def run_given_build(
     steps: Steps,
     job: JobContext,
     project: ProjectSettings,
-    request: RunRequest,
+    request: RunJobOptions,
     *,
     build: str,
     environment: str | None,
@@ -66,7 +67,7 @@ def run_given_build(
 
 
 def plan_given_build(
-    git: GitScenarios, policy: Policy, request: RunRequest, targets: list[Target], *, is_named: bool
+    git: GitScenarios, policy: Policy, request: RunJobOptions, targets: list[Target], *, is_named: bool
 ) -> list[tuple[Target, list[DefinedScenario]]]:
     """Return the target and the scenarios of each ``run`` command. ``is_named``: the user chose the environment."""
     chosen = choose_scenarios(git, policy, git.required.defined, patterns=request.scenarios)
@@ -114,7 +115,7 @@ def _assign(
             yield from ((target, scenarios) for target in ([Target()] if scenarios[0].environment else required[:1]))
 
 
-def _can_test(git: GitScenarios, target: Target, scenarios: Sequence[DefinedScenario], request: RunRequest) -> bool:
+def _can_test(git: GitScenarios, target: Target, scenarios: Sequence[DefinedScenario], request: RunJobOptions) -> bool:
     """Return whether a target is known to run the build. Otherwise another build's failure would stay with this one."""
     name, first = target.environment or scenarios[0].environment, scenarios[0]
     path = git.checkout.name_of(name) if target.environment else name

@@ -10,7 +10,7 @@ from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.job_context import JobContext
 from meshkit_chaos.ci.job_page import show_summary
 from meshkit_chaos.ci.results_directory import finish_results, set_aside_earlier_results, start_results
-from meshkit_chaos.ci.run_job import RunRequest, Target, select_by_file
+from meshkit_chaos.ci.run_job import RunJobOptions, Target, select_by_file
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
@@ -40,7 +40,7 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
     if problems := check_required_scenarios(project):
         raise build_document_error(problems, {str(project.policy_file): read_document(project.policy_file)})
     _warn_about_unknown_objectives(project, read_overrides_at(None, None))
-    select_by_file(project, RunRequest(shard=Shard(project.shards, project.shards)))  # fails if a nightly job would be empty
+    select_by_file(project, RunJobOptions(shard=Shard(project.shards, project.shards)))  # fails if a nightly job would be empty
     require_shared_storage(
         project.history, project.artifacts, source_branches=(job.trusted_branch or "main", *project.branches)
     )

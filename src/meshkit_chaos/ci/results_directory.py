@@ -8,8 +8,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.invocation_event_log import LOG
-from meshkit_chaos.campaign.scenario_loop import RUNS
+from meshkit_chaos.campaign.invocation_event_log import LOG, RUNS
 from meshkit_chaos.ci.job_context import JobContext
 from meshkit_chaos.ci.steps import Steps, options
 from meshkit_chaos.errors import ChaosError, EnvironmentDirty

@@ -46,7 +46,7 @@ class Target:
 
 
 @dataclass(frozen=True, kw_only=True)
-class RunRequest:
+class RunJobOptions:
     """The options of ``ci run``."""
 
     scenarios: tuple[str, ...] = ()
@@ -86,12 +86,12 @@ def list_targets(project: ProjectSettings, environment: str | None, cluster: str
     return clusters or [Target(environment=one) for one in project.environments] or [Target()]
 
 
-def with_trigger(request: RunRequest, job: JobContext) -> RunRequest:
+def with_trigger(request: RunJobOptions, job: JobContext) -> RunJobOptions:
     """Return the request with the detected trigger, unless it names one."""
     return replace(request, trigger=request.trigger or ("on-demand" if request.scenarios else job.trigger))
 
 
-def select_tags(project: ProjectSettings, request: RunRequest) -> tuple[str, ...]:
+def select_tags(project: ProjectSettings, request: RunJobOptions) -> tuple[str, ...]:
     """Return the tags that limit a job's scenarios."""
     return () if request.trigger == "on-demand" else project.tags
 
@@ -105,7 +105,7 @@ def unprivileged(project: ProjectSettings) -> Iterator[None]:
 
 
 def run_scenario_files(
-    steps: Steps, job: JobContext, project: ProjectSettings, targets: list[Target], request: RunRequest
+    steps: Steps, job: JobContext, project: ProjectSettings, targets: list[Target], request: RunJobOptions
 ) -> None:
     """Run the selected scenarios of every file on every target, and then the gate's open series.
 
@@ -131,7 +131,7 @@ def run_scenario_files(
 
 
 def _run_series(
-    steps: Steps, job: JobContext, finished: list[tuple[Target, str, list[str], Path]], request: RunRequest, deadline: int
+    steps: Steps, job: JobContext, finished: list[tuple[Target, str, list[str], Path]], request: RunJobOptions, deadline: int
 ) -> None:
     """Continue each finished ``run`` command, given as its target, file, options and results, with the series of its passes."""
     left = list(read_series(job.commit))
@@ -189,7 +189,7 @@ def recover_environments(steps: Steps, project: ProjectSettings, targets: list[T
                 steps.run("recover", environment, *options(wait="30m", allow_commands=allow_commands))
 
 
-def label_options(job: JobContext, target: Target, request: RunRequest) -> list[str]:
+def label_options(job: JobContext, target: Target, request: RunJobOptions) -> list[str]:
     """Return the options that all ``run`` commands on a target share, such as the labels of the build."""
     labels = {"commit": job.commit, "branch": job.branch, "tag": job.tag, "trigger": request.trigger}
     labels["cluster"] = target.cluster.id if target.cluster else ""
@@ -202,7 +202,7 @@ def label_options(job: JobContext, target: Target, request: RunRequest) -> list[
     )
 
 
-def _timing_options(job: JobContext, project: ProjectSettings, request: RunRequest) -> list[str]:
+def _timing_options(job: JobContext, project: ProjectSettings, request: RunJobOptions) -> list[str]:
     """Return the options of ``run`` that choose the injection times and the number of runs."""
     full = request.trigger not in ("on-demand", "pull-request")
     day = SystemClock().wall_ns() // _DAY_NS if job.is_scheduled else None
@@ -216,7 +216,7 @@ def _timing_options(job: JobContext, project: ProjectSettings, request: RunReque
     )
 
 
-def select_by_file(project: ProjectSettings, request: RunRequest) -> dict[str, list[str]]:
+def select_by_file(project: ProjectSettings, request: RunJobOptions) -> dict[str, list[str]]:
     """Return the arguments of ``run`` that select this job's scenarios, for each file that has some."""
     tags = select_tags(project, request)
     files = {name: load_scenarios_alone(Path(name)).scenarios for name in project.scenarios}

@@ -23,7 +23,7 @@ from meshkit_chaos.cli.options import (
 )
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.calibration_run import run_calibration
-from meshkit_chaos.execution.run_command_orchestration import TargetOptions
+from meshkit_chaos.execution.run_request import Locking, Permissions, TargetOptions
 from meshkit_chaos.indicator_calibration.outage_scenarios import OUTAGES, Outage
 from meshkit_chaos.indicator_calibration.text_report import format_calibration
 from meshkit_chaos.logs import logger, redact
@@ -84,10 +84,9 @@ def calibrate_command(
         file=file,
         environment=environment,
         variables=variables,
-        allow_commands=allow,
-        allow_writes=allow_writes,
+        allow=Permissions(commands=allow, writes=allow_writes),
         built=built,
-        history=history,
+        locking=Locking(history=history),
     )
     result, folder = run_calibration(target, only=only, hold=_parse_hold(hold), out=out, allow_outage=allow_outage)
     if form == "json":

@@ -18,7 +18,7 @@ from meshkit_chaos.ci.pull_request_jobs import check_pull_request, compare_with_
 from meshkit_chaos.ci.results_directory import set_aside_earlier_results
 from meshkit_chaos.ci.run_job import (
     DEFAULT_TIME_LIMIT,
-    RunRequest,
+    RunJobOptions,
     recover_environments,
     recover_job,
     run_scenario_files,
@@ -42,7 +42,7 @@ from meshkit_chaos.cli.ci_options import (
 from meshkit_chaos.cli.ci_trusted import TRUSTED_COMMANDS
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.options import ALLOW, CONTEXT, parse_duration_option
-from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, MAX_SEED
+from meshkit_chaos.execution.run_request import MAX_REPEAT, MAX_SEED
 from meshkit_chaos.project.lookup import project_or_defaults
 
 _HOLDS_SECRETS = click.option(
@@ -113,7 +113,7 @@ def run_command(
     with unprivileged(project_or_defaults()):  # first, because a job that fails early must not upload an earlier pass
         set_aside_earlier_results(steps, job, allow_commands=allow)
     project = read_job_project(job, holds_secrets=holds_secrets)
-    request = RunRequest(
+    request = RunJobOptions(
         scenarios=tuple(scenarios.split()),
         shard=Shard.parse(shard) if shard else None,
         time_limit=parse_duration_option(time_limit, option="--time-limit"),

@@ -22,7 +22,7 @@ from meshkit_chaos.ci.reporting_jobs import (
     watch_schedule,
 )
 from meshkit_chaos.ci.results_directory import RESULTS
-from meshkit_chaos.ci.run_job import RunRequest
+from meshkit_chaos.ci.run_job import RunJobOptions
 from meshkit_chaos.ci.series import SERIES, write_series
 from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.trusted_job import TrustedJob, open_trusted_job
@@ -85,7 +85,7 @@ def start_command(
     stored. Pass chaos-start to `ci run`, which then runs the series. Run the scenarios even if this command fails.
     """
     SERIES.unlink(missing_ok=True)
-    request = RunRequest(scenarios=tuple(scenarios.split()), trigger=trigger, deployed=deployed)
+    request = RunJobOptions(scenarios=tuple(scenarios.split()), trigger=trigger, deployed=deployed)
     with _open(steps, trusted_branch, history) as job:
         announce_run(job, request, build=(build or "").strip(), environment=environment, cluster=cluster)
         if not build and trigger != "on-demand":

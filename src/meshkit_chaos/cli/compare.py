@@ -26,7 +26,7 @@ from meshkit_chaos.cli.options import (
     parse_key_values,
     parse_nonnegative_duration,
 )
-from meshkit_chaos.execution.run_command_orchestration import choose_seed
+from meshkit_chaos.execution.run_request import choose_seed
 from meshkit_chaos.input_files import MODULES
 from meshkit_chaos.json_codec import to_plain_data
 

@@ -7,7 +7,6 @@ import os
 import shlex
 import sys
 from contextlib import closing
-from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
@@ -16,6 +15,7 @@ import click
 import msgspec
 
 from meshkit_chaos.campaign.result_loader import Results
+from meshkit_chaos.campaign.scenario_loop import Campaign
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.durable_files import make_folders
@@ -23,8 +23,13 @@ from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE, DeployedRunTarget, RunTarget, SimulatedRunTarget
 from meshkit_chaos.execution.report_file_writer import report_results
-from meshkit_chaos.execution.run_command_orchestration import choose_results_directory, execute_campaign, new_campaign
+from meshkit_chaos.execution.run_command_orchestration import (
+    choose_results_directory,
+    describe_inputs,
+    execute_campaign,
+)
 from meshkit_chaos.execution.run_progress_output import ProgressReporter, live_progress
+from meshkit_chaos.execution.run_request import BuildUnderTest, RunRequest, TargetOptions, Timing
 from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.json_codec import decode
 from meshkit_chaos.logs import logger
@@ -81,9 +86,21 @@ def demo_command(
                 file = _copy_demo_files(shipped, target)
             scenarios, described, _ = load_scenarios_and_environment(file, None)
             with closing(_open_demo_target(described, progress, simulated=simulated)) as place:
-                campaign = new_campaign(place, None, scenarios, out=target, seed=1, listener=progress)
-                subject = {"demo": "simulated cluster" if is_virtual(place.description) else "etcd 3.5.1"}
-                execute_campaign(replace(campaign, subject=subject, stop_reason=signals.stop_reason))
+                labels = {"demo": "simulated cluster" if is_virtual(place.description) else "etcd 3.5.1"}
+                # The demo shows each scenario's first verdict.
+                request = RunRequest(
+                    target=TargetOptions(file=file), timing=Timing(seed=1, retries=0), build=BuildUnderTest(labels=labels)
+                )
+                campaign = Campaign(
+                    request=request,
+                    scenarios=scenarios.scenarios,
+                    target=place,
+                    out=target,
+                    provenance=describe_inputs(place, scenarios),
+                    listener=progress,
+                    stop_reason=signals.stop_reason,
+                )
+                execute_campaign(campaign)
         reported = report_results(target)
         return _check_expected_verdicts(reported.results, expected, print_verdict(reported, output_format=form))
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.campaign.scenario_loop import RUNS
+from meshkit_chaos.campaign.invocation_event_log import RUNS
 from meshkit_chaos.consistency.jepsen_format import shift_times
 from meshkit_chaos.errors import JournalDamaged, UsageError
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from meshkit_chaos.campaign.scenario_loop import write_derived
 from meshkit_chaos.cli.history import EXIT_PROBLEMS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.cli.project_defaults import require_remote
+from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.commit_name_resolution import full_hash

@@ -7,8 +7,7 @@ from pathlib import Path
 import click
 
 from meshkit_chaos.campaign.invocation_event_log import LOG
-from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins
-from meshkit_chaos.campaign.scenario_loop import write_verdict
+from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins, write_verdict
 from meshkit_chaos.cli.options import FORMAT
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.errors import UsageError

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from meshkit_chaos.campaign.scenario_loop import RUNS
+from meshkit_chaos.campaign.invocation_event_log import RUNS
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import load_scenarios_alone

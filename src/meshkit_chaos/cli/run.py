@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import nullcontext
 from pathlib import Path
 
 import click
@@ -31,8 +30,19 @@ from meshkit_chaos.cli.options import (
 from meshkit_chaos.cli.project_defaults import trust_ref
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.given_build import in_given_build
-from meshkit_chaos.execution.run_command_orchestration import MAX_REPEAT, RunOptions, TargetOptions, choose_seed, run_scenarios
+from meshkit_chaos.execution.run_command_orchestration import run_scenarios
+from meshkit_chaos.execution.run_request import (
+    MAX_REPEAT,
+    BuildUnderTest,
+    Locking,
+    Permissions,
+    RunRequest,
+    Selection,
+    TargetOptions,
+    Timing,
+    choose_seed,
+)
+from meshkit_chaos.gate.retest import list_known_failures, open_required_tests, plan_retest, read_known_failures
 from meshkit_chaos.project.lookup import project_or_defaults
 
 
@@ -162,33 +172,34 @@ def run_command(
         file=file,
         environment=environment,
         variables=parse_key_values(given, option="--var"),
-        allow_commands=allow,
-        allow_writes=allow_writes,
-        allow_upgrade=allow_upgrade,
-        allow_cordon=allow_cordon,
         built=built,
-        wait=parse_duration_option(wait, option="--wait"),
-        history=history,
-        lease=lease_name,
+        allow=Permissions(commands=allow, writes=allow_writes, upgrade=allow_upgrade, cordon=allow_cordon),
+        locking=Locking(wait=parse_duration_option(wait, option="--wait"), history=history, lease=lease_name),
     )
-    if deployed is None:  # what a pipeline deploys is its own commit, and not the one that --build names
-        deployed = False if build else project_or_defaults().deployed or None
-    options = RunOptions(
-        selection=selection,
-        tags=tags,
-        shard=Shard.parse(shard) if shard is not None else None,
+    chosen = Selection(patterns=selection, tags=tags, shard=Shard.parse(shard) if shard is not None else None)
+    timing = Timing(
         seed=choose_seed(seed, night),
         repeat=repeat,
         retries=retries,
         spread=parse_nonnegative_duration(spread, option="--spread"),
-        moment=None if moment is None else parse_nonnegative_duration(moment, option="--offset"),
+        offset=None if moment is None else parse_nonnegative_duration(moment, option="--offset"),
         control=control,
-        subject=parse_pinned_subject(subject),
-        deployed=deployed,
-        out=out,
     )
+    labels = parse_pinned_subject(subject)
     if policy_ref and not build:
         raise UsageError("--policy-ref has no effect without --build", hint="add --build COMMIT, or remove --policy-ref")
-    checkout = in_given_build(target, options, build=build, policy_ref=policy_ref) if build else nullcontext((target, options))
-    with checkout as (target, options), run_scenarios(target, options) as results:
+    if build and (built is not None or "commit" in labels):
+        raise UsageError(
+            "--build cannot be combined with --built or --subject commit=…", hint="it builds and labels the commit"
+        )
+    if deployed is None:  # what a pipeline deploys is its own commit, and not the one that --build names
+        deployed = False if build else project_or_defaults().deployed or None
+    if build:
+        git, policy = open_required_tests(build, policy_ref=policy_ref, branch=labels.get("branch", ""))
+        retest, known = plan_retest(git, policy, file, environment, patterns=selection, tags=tags), list_known_failures(policy)
+    else:
+        retest, known = None, read_known_failures()
+    tested = BuildUnderTest(labels=labels, deployed=deployed, retest=retest)
+    request = RunRequest(target=target, selection=chosen, timing=timing, build=tested, known_failures=known, out=out)
+    with run_scenarios(request) as results:
         return print_verdict(results, output_format=form)

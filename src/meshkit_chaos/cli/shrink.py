@@ -21,6 +21,7 @@ from meshkit_chaos.cli.options import (
     parse_duration_option,
     parse_key_values,
 )
+from meshkit_chaos.execution.run_request import Permissions
 from meshkit_chaos.execution.scenario_shrink_runner import (
     FailedRun,
     ShrinkOptions,
@@ -121,10 +122,7 @@ def shrink_command(
         out=out,
         environment=environment or find_recorded_environment(failed.started),
         variables=parse_key_values(given, option="--var"),
-        allow_commands=allow,
-        allow_writes=allow_writes,
-        allow_upgrade=allow_upgrade,
-        allow_cordon=allow_cordon,
+        allow=Permissions(commands=allow, writes=allow_writes, upgrade=allow_upgrade, cordon=allow_cordon),
         history=history,
         error_rate=error,
         first=first,

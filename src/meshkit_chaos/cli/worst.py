@@ -26,7 +26,7 @@ from meshkit_chaos.cli.options import (
 )
 from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.run_command_orchestration import TargetOptions, choose_seed
+from meshkit_chaos.execution.run_request import Locking, Permissions, TargetOptions, choose_seed
 from meshkit_chaos.execution.worst_injection_time_search import search_worst_offset
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
 from meshkit_chaos.logs import logger
@@ -100,11 +100,8 @@ def worst_command(
         file=file,
         environment=environment,
         variables=variables,
-        allow_commands=allow,
-        allow_writes=allow_writes,
-        allow_upgrade=allow_upgrade,
-        allow_cordon=allow_cordon,
-        history=history,
+        allow=Permissions(commands=allow, writes=allow_writes, upgrade=allow_upgrade, cordon=allow_cordon),
+        locking=Locking(history=history),
     )
     with search_worst_offset(
         target, name, search, spread=parse_nonnegative_duration(spread, option="--spread"), out=out

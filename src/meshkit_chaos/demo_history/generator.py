@@ -13,12 +13,12 @@ import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
+from dataclasses import dataclass
 from multiprocessing import get_context
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
-from meshkit_chaos.campaign.scenario_loop import RunRequest as RunOf
+from meshkit_chaos.campaign.scenario_loop import Campaign, Provenance, run_campaign
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.demo_history.git_repository import DemoRepository
 from meshkit_chaos.demo_history.notifications import DemoNotifier, WebhookReceivers
@@ -33,17 +33,17 @@ from meshkit_chaos.demo_history.simulated_nights import (
 )
 from meshkit_chaos.environments.kinds.simulated.scenario_test_environment import ScriptedEnvironment, simulated_description
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.execution.environment_per_run import build_sampler, compute_environment_class
+from meshkit_chaos.execution.environment_per_run import ScheduledRun, build_sampler, compute_environment_class
+from meshkit_chaos.execution.run_request import BuildUnderTest, RunRequest, TargetOptions, Timing
 from meshkit_chaos.execution.scenario_test_runner import find_ram_disk
 from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.json_codec import to_plain_data
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.logs import logger
 from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import unique_probes
 from meshkit_chaos.plan import Capabilities, Plan
 from meshkit_chaos.run.sample_collection import FLUSH_IN_VIRTUAL_TIME_S
-from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
-from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
@@ -65,12 +65,17 @@ _GATED_NIGHTS: Final = 30
 """The number of most recent nights that are followed by a gate decision."""
 
 
-class _SilentListener:
-    """A listener for the progress of scenario runs that ignores all events, because simulated runs need no output."""
+@dataclass(frozen=True)
+class _SimulatedNight:
+    """The mesh as it behaves in one nightly run."""
 
-    def on_run_started(self, scenario: Scenario, number: int, *, is_retry: bool) -> None: ...
-    def on_verdict(self, verdict: Verdict) -> None: ...
-    def on_rejected(self, scenario: Scenario, reason: str) -> None: ...
+    description: EnvironmentDescription
+    capabilities: Capabilities
+    night: Night
+    clock: ManualClock
+
+    def execute(self, plan: Plan, run: ScheduledRun) -> None:
+        _simulate_run(plan, run, self.night, self.clock)
 
 
 def generate_history(folder: Path, *, count: int, day: int | None) -> None:
@@ -141,28 +146,27 @@ def _simulate_night(scenario_file: Path, out: Path, night: Night, start_ns: int)
     scenarios, description, _ = load_scenarios_and_environment(scenario_file, None)
     mesh = simulated_description(description)
     clock = ManualClock(wall_ns=start_ns)
+    capabilities = Capabilities(
+        members=tuple(member.name for member in mesh.members),
+        levers=("kill", "start", "pause", "resume"),
+        roles=tuple(mesh.roles),
+    )
+    request = RunRequest(
+        target=TargetOptions(file=scenario_file), timing=Timing(seed=night.number), build=BuildUnderTest(labels=night.subject)
+    )
     campaign = Campaign(
-        out=out,
+        request=request,
         scenarios=scenarios.scenarios,
-        environment=mesh,
-        environment_class=compute_environment_class(mesh),
-        capabilities=Capabilities(
-            members=tuple(member.name for member in mesh.members),
-            levers=("kill", "start", "pause", "resume"),
-            roles=tuple(mesh.roles),
+        target=_SimulatedNight(mesh, capabilities, night, clock),
+        out=out,
+        provenance=Provenance(
+            file=scenario_file.name, file_digest=scenarios.digest, environment_class=compute_environment_class(mesh)
         ),
-        seed=night.number,
-        subject=night.subject,
-        selection=(),
-        file=scenario_file.name,
-        file_digest=scenarios.digest,
-        execute=lambda plan, run: _simulate_run(plan, run, night, clock),
-        listener=_SilentListener(),
     )
     run_campaign(campaign, clock)
 
 
-def _simulate_run(plan: Plan, run: RunOf, night: Night, wall_clock: ManualClock) -> None:
+def _simulate_run(plan: Plan, run: ScheduledRun, night: Night, wall_clock: ManualClock) -> None:
     """Execute one run of the demo history in virtual time, and advance ``wall_clock`` by its duration.
 
     The run starts at the current time of ``wall_clock``. ``night`` is the nightly run that it belongs to, and determines how
@@ -174,7 +178,7 @@ def _simulate_run(plan: Plan, run: RunOf, night: Night, wall_clock: ManualClock)
     mesh = ScriptedEnvironment(
         plan.environment, behaviour, clock, marker=run.run, probes=unique_probes(plan.scenario.indicators)
     )
-    request = RunRequest(
+    request = RunSetup(
         run=run.run,
         plan=plan,
         folder=run.folder,
@@ -195,7 +199,7 @@ def _simulate_run(plan: Plan, run: RunOf, night: Night, wall_clock: ManualClock)
     wall_clock.advance_to(wall_clock.monotonic_ns() + clock.monotonic_ns() - started)
 
 
-async def _run_and_close(request: RunRequest, mesh: ScriptedEnvironment, clock: VirtualClock) -> None:
+async def _run_and_close(request: RunSetup, mesh: ScriptedEnvironment, clock: VirtualClock) -> None:
     """Execute one run, and close the simulated environment even if the run fails."""
     try:
         await run_once(request, clock)

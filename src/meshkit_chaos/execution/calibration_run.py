@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
+from meshkit_chaos.campaign.scenario_loop import execute_run
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import RunTarget, hide_secrets
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
-from meshkit_chaos.execution.run_command_orchestration import (
-    ZERO_DURATION,
-    TargetOptions,
-    choose_results_directory,
-    hold_environment_lease,
-)
+from meshkit_chaos.execution.run_command_orchestration import choose_results_directory
 from meshkit_chaos.execution.run_progress_output import live_progress
+from meshkit_chaos.execution.run_request import TargetOptions
+from meshkit_chaos.execution.target_opening import hold_environment_lease, open_run_target
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.indicator_calibration.outage_scenarios import OUTAGES, Outage
 from meshkit_chaos.indicator_calibration.results import CalibrationResult
@@ -33,7 +32,7 @@ def run_calibration(
     directory in which the runs are recorded.
     """
     with live_progress() as progress:
-        run_target, scenarios = target.open(progress.build_observers())
+        run_target, scenarios = open_run_target(target, progress.build_observers())
         with closing(run_target):
             _require_outage_consent(run_target, allow_outage=allow_outage)
             calibration = Calibration(
@@ -43,15 +42,15 @@ def run_calibration(
                 outages=(only,) if only else OUTAGES,
                 hold=hold,
             )
-            run_target.authorize_commands(tuple(calibration.scenarios.values()), allow=target.allow_commands)
+            run_target.authorize_commands(tuple(calibration.scenarios.values()), allow=target.allow.commands)
             hide_secrets(run_target, scenarios.scenarios)
             with (
-                hold_environment_lease(run_target, target.history, None, wait=ZERO_DURATION) as lease,
+                hold_environment_lease(run_target, target.locking) as lease,
                 latch_signals() as signals,
             ):
                 folder = choose_results_directory(out, parent=Path("chaos-calibration"))
                 note_results_directory(folder)
-                execute = lease.guard(run_target.execute) if lease else run_target.execute
+                execute = partial(execute_run, run_target, lease)
                 return calibrate(
                     calibration, out=folder, execute=execute, clock=SystemClock(), stopped=signals.stop_reason
                 ), folder

@@ -11,9 +11,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.invocation_event_log import LOG, InvocationStarted, read_invocation_log
+from meshkit_chaos.campaign.invocation_event_log import DEFAULT_RESULTS, LOG, RUNS, InvocationStarted, read_invocation_log
 from meshkit_chaos.campaign.result_loader import find_dirty_runs
-from meshkit_chaos.campaign.scenario_loop import DEFAULT_RESULTS, RUNS
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids

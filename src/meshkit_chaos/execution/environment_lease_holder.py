@@ -17,14 +17,12 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from meshkit_chaos.campaign.scenario_loop import RunExecutor, RunRequest
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentDirty, HistoryProblem
 from meshkit_chaos.history.environment_leases import DIRTY_PREFIX, RUN_PREFIX, Lease, Leases
 from meshkit_chaos.history.project_identity_and_namespaces import NO_PROJECT
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.logs import logger
-from meshkit_chaos.plan import Plan
 from meshkit_chaos.slo import Duration
 
 LEASE_DURATION: Final = Duration.parse("2m")
@@ -104,23 +102,16 @@ class HeldLease:
         arguments = ("history", "lease", "release", self.lease.name, "--token", str(self.lease.token))
         return (sys.executable, "-P", "-m", "meshkit_chaos", *arguments)
 
-    def guard(self, execute: RunExecutor) -> RunExecutor:
-        """Wrap the function that executes a run, so that it only runs while this process holds the environment's lease.
-
-        The wrapper raises EnvironmentBusy once the lease is lost. A run that is in progress at that time is aborted.
-        """
-
-        def execute_under_lease(plan: Plan, run: RunRequest) -> None:
-            """Execute one run while the lease is held. Raises EnvironmentBusy if the lease has been lost."""
-            if self.lost:
-                raise EnvironmentBusy(f"the lease {self.lease.name} was lost: {self.lost}", hint="run again")
-            self._run_in_progress = True
-            try:
-                execute(plan, run)
-            finally:
-                self._run_in_progress = False
-
-        return execute_under_lease
+    @contextlib.contextmanager
+    def guarding_run(self) -> Iterator[None]:
+        """Abort the run in the block if the lease is lost. Raises EnvironmentBusy if it is lost already."""
+        if self.lost:
+            raise EnvironmentBusy(f"the lease {self.lease.name} was lost: {self.lost}", hint="run again")
+        self._run_in_progress = True
+        try:
+            yield
+        finally:
+            self._run_in_progress = False
 
 
 @contextlib.contextmanager

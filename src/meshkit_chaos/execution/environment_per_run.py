@@ -13,7 +13,6 @@ from typing import Final, NotRequired, Protocol, TypedDict, Unpack
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.scenario_loop import RunRequest as ScheduledRun
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.environments.command_allowlist import (
     NO_COMMANDS,
@@ -53,7 +52,7 @@ from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run.child_process_execution import run_in_process
 from meshkit_chaos.run.rollback_after_crash import touched_nothing
-from meshkit_chaos.run.single_run_orchestration import RunRequest, run_once
+from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
 from meshkit_chaos.run.state_machine_event_loop import CollectLogs
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
 from meshkit_chaos.run.workload_runner import WorkloadRunner
@@ -65,15 +64,31 @@ from meshkit_chaos.slo import Duration
 _DEFAULT_SCRAPE_TIMEOUT = Duration(200 * 10**6)
 
 
-class RunTarget(Protocol):
-    """An environment that is ready to execute scenario runs. ``execute`` is called once for each run."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScheduledRun:
+    """One run to execute: its ULID, its directory, its repeat number (from 1) and the build under test."""
+
+    run: str
+    folder: Path
+    repeat: int
+    subject: dict[str, str]
+
+
+class RunExecutor(Protocol):
+    """An environment in which runs can be executed."""
 
     @property
     def description(self) -> EnvironmentDescription: ...
     @property
-    def capabilities(self) -> Capabilities:
-        """The members, actions and other features that the environment offers to scenarios."""
+    def capabilities(self) -> Capabilities: ...
+
+    def execute(self, plan: Plan, run: ScheduledRun) -> None:
+        """Execute one run, and record it in the run's directory. Raises ChaosError only if the record could not be started."""
         ...
+
+
+class RunTarget(RunExecutor, Protocol):
+    """An opened environment: deployed for each run, simulated, or already running."""
 
     @property
     def redactor(self) -> Redactor:
@@ -85,10 +100,6 @@ class RunTarget(Protocol):
 
         Raises CannotRun if there are any and ``allow`` is false.
         """
-        ...
-
-    def execute(self, plan: Plan, run: ScheduledRun) -> None:
-        """Execute one run of the plan, and record it in the run's directory."""
         ...
 
     def close(self) -> None:
@@ -182,10 +193,10 @@ def build_sampler(
     )
 
 
-def build_run_request(
-    plan: Plan, environment: Environment, clock: Clock, run: ScheduledRun, **target_fields: Unpack[TargetOrderFields]
-) -> RunRequest:
-    """Build the request that holds everything needed to execute one run, including its sampler and annotator.
+def build_run_setup(
+    plan: Plan, environment: Environment, clock: Clock, run: ScheduledRun, **target_fields: Unpack[TargetSetupFields]
+) -> RunSetup:
+    """Collect everything needed to execute one run, including its sampler and annotator.
 
     ``target_fields`` are the fields that depend on how the environment is provided, such as whether the run deploys it.
     """
@@ -193,7 +204,7 @@ def build_run_request(
     annotator = build_grafana_annotator(plan.environment, environment, clock)
     machine = build_machine_monitor(environment, plan.environment)
     workloads = WorkloadRunner(plan, environment, clock, run=run.run)
-    return RunRequest(
+    return RunSetup(
         run=run.run,
         plan=plan,
         folder=run.folder,
@@ -209,8 +220,8 @@ def build_run_request(
     )
 
 
-class TargetOrderFields(TypedDict):
-    """The fields of a request to execute a run that depend on whether the environment is deployed or already up."""
+class TargetSetupFields(TypedDict):
+    """The fields of a ``RunSetup`` that depend on whether the environment is deployed or already up."""
 
     deployed: bool
     environment_id: str
@@ -303,7 +314,7 @@ class DeployedRunTarget:
             description, run, variables=self._variables, allowed_commands=self._allowed_commands
         )
         environment = driver.prepare_deployment(replace(request, plan=plan, folder=state))
-        run_request = build_run_request(
+        setup = build_run_setup(
             plan,
             environment,
             clock,
@@ -314,7 +325,7 @@ class DeployedRunTarget:
             collect_logs=lambda: driver.collect_logs(environment, run.folder / LOGS),
             redactor=prepare_redactor(environment, plan, state, known=self.redactor),
         )
-        asyncio.run(run_and_close(run_request, clock))
+        asyncio.run(run_and_close(setup, clock))
 
     def close(self) -> None:
         """Do nothing, because no resources are held between runs."""
@@ -334,7 +345,7 @@ def _build_environment_request(
     )
 
 
-async def run_and_close(request: RunRequest, clock: Clock) -> None:
+async def run_and_close(request: RunSetup, clock: Clock) -> None:
     """Execute one run, and close its environment even if the run fails."""
     try:
         await run_once(request, clock)
@@ -366,7 +377,7 @@ class SimulatedRunTarget:
         clock = VirtualClock(loop)
         request = _build_environment_request(self.description, run, variables=self._variables, allowed_commands=NO_COMMANDS)
         environment = load_driver(self.description).create_simulation(request, clock)
-        run_request = build_run_request(
+        setup = build_run_setup(
             plan,
             environment,
             clock,
@@ -376,7 +387,7 @@ class SimulatedRunTarget:
             environment_folder="environment",
             redactor=self.redactor,
         )
-        run_in_virtual_time(loop, run_and_close(replace(run_request, readers=self._observers.readers), clock))
+        run_in_virtual_time(loop, run_and_close(replace(setup, readers=self._observers.readers), clock))
 
     def close(self) -> None:
         """Do nothing, because no resources are held between runs."""

@@ -11,7 +11,6 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
-from meshkit_chaos.campaign.scenario_loop import RunRequest
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments import state_directory as env_state
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist, environment_commands, scenario_commands
@@ -35,7 +34,13 @@ from meshkit_chaos.execution.environment_ids import (
     lock_registry,
     registered_system,
 )
-from meshkit_chaos.execution.environment_per_run import RunObservers, build_run_request, grant_commands, prepare_redactor
+from meshkit_chaos.execution.environment_per_run import (
+    RunObservers,
+    ScheduledRun,
+    build_run_setup,
+    grant_commands,
+    prepare_redactor,
+)
 from meshkit_chaos.logs import logger
 from meshkit_chaos.network.member_http_clients import require_usable_certificates
 from meshkit_chaos.plan import Plan
@@ -129,13 +134,13 @@ class PersistentRunTarget:
             )
         self._allowed_commands = grant_commands(scenario_commands(scenarios), allow=allow)
 
-    def execute(self, plan: Plan, run: RunRequest) -> None:
+    def execute(self, plan: Plan, run: ScheduledRun) -> None:
         """Execute one run in a child process. Raises EnvironmentDirty if the environment needs recovery."""
         _require_clean(self._folder, self._id)
         reject_data_destruction(plan.scenario, self._id)
         self._observers.run_in_process(lambda: self._claim_and_run(plan, run), run)
 
-    def _claim_and_run(self, plan: Plan, run: RunRequest) -> None:
+    def _claim_and_run(self, plan: Plan, run: ScheduledRun) -> None:
         """Reserve the environment for one run if its kind requires that, and then execute the run.
 
         For other kinds of environment, first check that this machine supports the plan's faults.
@@ -152,7 +157,7 @@ class PersistentRunTarget:
             finally:
                 runner.run(environment.close())
 
-    def _execute_run(self, runner: asyncio.Runner, environment: StandingEnvironment, plan: Plan, run: RunRequest) -> None:
+    def _execute_run(self, runner: asyncio.Runner, environment: StandingEnvironment, plan: Plan, run: ScheduledRun) -> None:
         """Execute one run on the persistent environment, and record whether the run restored the environment.
 
         Beforehand, a marker file is written that records the run as in progress, so that a crash can be detected.
@@ -162,7 +167,7 @@ class PersistentRunTarget:
         redactor = prepare_redactor(environment, plan, self._folder, known=self.redactor)
         marker = OpenRun(run=str(run.folder.absolute()), id=run.run)
         env_state.save_open_run(self._folder, marker)
-        request = build_run_request(
+        request = build_run_setup(
             plan,
             environment,
             clock,

@@ -9,8 +9,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.campaign.result_loader import Results, read_results, require_fault_plugins
-from meshkit_chaos.campaign.scenario_loop import VERDICT, write_derived, write_verdict
+from meshkit_chaos.campaign.invocation_event_log import VERDICT
+from meshkit_chaos.campaign.result_loader import Results, read_results, require_fault_plugins, write_verdict
+from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.environments.member_log_collection import LOGS
 from meshkit_chaos.exit_status import defer_internal_error
 from meshkit_chaos.logs import logger

@@ -8,16 +8,25 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from meshkit_chaos.campaign.failure_rate_statistics import SequentialTest
-from meshkit_chaos.campaign.scenario_loop import Campaign, RunExecutor
+from meshkit_chaos.campaign.scenario_loop import Campaign, Provenance, SilentListener
 from meshkit_chaos.campaign.scenario_shrinker import ShrinkConfig, ShrinkOutcome, shrink
-from meshkit_chaos.campaign.shrink_attempt_runner import ShrinkAttempts
+from meshkit_chaos.campaign.shrink_attempt_runner import ShrinkAttempts, ShrinkStarted
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.execution.environment_per_run import RunTarget
+from meshkit_chaos.execution.environment_per_run import RunObservers, RunTarget, compute_environment_class
 from meshkit_chaos.execution.recorded_credentials import restore_scenario, restore_variables
-from meshkit_chaos.execution.run_command_orchestration import hold_environment_lease
+from meshkit_chaos.execution.run_request import (
+    BuildUnderTest,
+    Locking,
+    Permissions,
+    RunRequest,
+    Selection,
+    TargetOptions,
+    Timing,
+)
+from meshkit_chaos.execution.target_opening import hold_environment_lease, open_run_target, permit_scenarios
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.logs import logger
-from meshkit_chaos.plan.cordon_permission import require_cordon_permission
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
@@ -47,10 +56,7 @@ class ShrinkOptions:
     out: Path
     environment: str
     variables: dict[str, str]
-    allow_commands: bool
-    allow_writes: bool = False
-    allow_upgrade: bool = False
-    allow_cordon: bool = False
+    allow: Permissions
     history: str
     error_rate: float
     first: int
@@ -69,23 +75,37 @@ def shrink_run(
     recorded = failed.started.plan.environment
     variables = restore_variables(recorded, options.variables) if failed.started.deployed else options.variables
     _prepare_output_directory(options.out, failed, resume=options.resume)
-    with (
-        closing(_open_target(options.out / FAILING_SCENARIO_FILE, options.environment, variables, options)) as run_target,
-        hold_environment_lease(run_target, options.history, None, wait=Duration(0)) as lease,
-    ):
+    target = TargetOptions(
+        file=options.out / FAILING_SCENARIO_FILE,
+        environment=options.environment,
+        variables=variables,
+        allow=options.allow,
+        locking=Locking(history=options.history),
+    )
+    run_target, _ = open_run_target(target, RunObservers())
+    with closing(run_target), hold_environment_lease(run_target, target.locking) as lease:
         hide_secrets(run_target, [failed.scenario])
         scenario = _restrict_to_objective(failed, run_target.description)
-        require_cordon_permission([scenario], allowed=options.allow_cordon)
-        run_target.authorize_commands([scenario], allow=options.allow_commands)
-        attempts = _open_attempts(
-            failed,
-            run_target,
-            options.out,
-            execute=lease.guard(run_target.execute) if lease else run_target.execute,
-            error_rate=options.error_rate,
-            max_runs=options.max_runs,
-            budget=options.budget,
-            resume=options.resume,
+        permit_scenarios(run_target, [scenario], options.allow)
+        started = ShrinkStarted(
+            run=failed.started.run,
+            scenario=failed.scenario.id,
+            objective=failed.objective,
+            seed=failed.seed,
+            environment=run_target.description.digest,
+            error=options.error_rate,
+        )
+        template = Campaign(
+            request=_repeat_request(failed, target),
+            scenarios=(),
+            target=run_target,
+            out=options.out,
+            provenance=Provenance(file=str(target.file), environment_class=compute_environment_class(run_target.description)),
+            lease=lease,
+            listener=_QuietListener(),
+        )
+        attempts = ShrinkAttempts(
+            template, started, clock=SystemClock(), max_runs=options.max_runs, budget=options.budget, resume=options.resume
         )
         with closing(attempts):
             config = ShrinkConfig(
@@ -166,24 +186,6 @@ def find_recorded_environment(started: ev.RunStarted) -> str:
     return str(path)
 
 
-def _open_target(file: Path, environment: str, variables: dict[str, str], options: ShrinkOptions) -> RunTarget:
-    """Open the environment of a scenario file for executing runs, without progress output or waiting for its lock."""
-    from meshkit_chaos.execution.environment_per_run import RunObservers  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.run_command_orchestration import open_run_target  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time
-
-    return open_run_target(
-        file,
-        environment,
-        variables,
-        RunObservers(),
-        wait=Duration(0),
-        allow_commands=options.allow_commands,
-        allow_writes=options.allow_writes,
-        allow_upgrade=options.allow_upgrade,
-    )[0]
-
-
 def _restrict_to_objective(failed: FailedRun, description: EnvironmentDescription) -> Scenario:
     """Return the failed run's scenario with only the missed objective. Raises CannotRun if that scenario is not valid."""
     from meshkit_chaos.campaign.scenario_reductions import with_single_objective  # noqa: PLC0415  # start-up time
@@ -258,77 +260,21 @@ def _build_candidate_validator(scenario: Scenario, run_target: RunTarget, seed: 
     return is_valid
 
 
-def _open_attempts(
-    failed: FailedRun,
-    run_target: RunTarget,
-    out: Path,
-    *,
-    execute: RunExecutor,
-    error_rate: float,
-    max_runs: int | None,
-    budget: Duration | None,
-    resume: bool,
-) -> ShrinkAttempts:
-    """Create the object that executes and records the runs of a search for the smallest failing scenario.
-
-    The runs are stored in ``out``.
-    """
-    from meshkit_chaos.campaign.shrink_attempt_runner import ShrinkAttempts, ShrinkStarted  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
-
-    started = ShrinkStarted(
-        run=failed.started.run,
-        scenario=failed.scenario.id,
-        objective=failed.objective,
-        seed=failed.seed,
-        environment=run_target.description.digest,
-        error=error_rate,
-    )
-    return ShrinkAttempts(
-        _build_campaign(failed, run_target, out, execute),
-        started,
-        clock=SystemClock(),
-        max_runs=max_runs,
-        budget=budget,
-        resume=resume,
+def _repeat_request(failed: FailedRun, target: TargetOptions) -> RunRequest:
+    """Return a request with the failed run's seed and injection time, so that only the scenario varies."""
+    plan = failed.started.plan
+    return RunRequest(
+        target=target,
+        timing=Timing(seed=failed.seed, offset=plan.moment if plan.aimed else None),  # the seed reproduces a random offset
+        selection=Selection(patterns=(failed.scenario.id,)),
+        build=BuildUnderTest(labels=failed.started.subject),
     )
 
 
-def _build_campaign(failed: FailedRun, run_target: RunTarget, out: Path, execute: RunExecutor) -> Campaign:
-    """Return the settings that all runs share in a search for the smallest failing scenario.
+class _QuietListener(SilentListener):
+    """Only warns about scenarios that cannot run, because the search logs its own progress."""
 
-    They reuse the failed run's seed and injection time, so that only the system under test varies.
-    """
-    from meshkit_chaos.campaign.scenario_loop import Campaign  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.environment_per_run import compute_environment_class  # noqa: PLC0415  # start-up time
-
-    return Campaign(
-        out=out,
-        scenarios=(),
-        environment=run_target.description,
-        environment_class=compute_environment_class(run_target.description),
-        capabilities=run_target.capabilities,
-        seed=failed.seed,
-        moment=failed.started.plan.moment if failed.started.plan.aimed else None,  # the seed reproduces a random offset
-        subject=failed.started.subject,
-        selection=(failed.scenario.id,),
-        file=str(out / FAILING_SCENARIO_FILE),
-        file_digest="",
-        execute=execute,
-        listener=_QuietListener(),
-    )
-
-
-class _QuietListener:
-    """A listener for the progress of scenario runs that only warns about scenarios that cannot run.
-
-    The search for the smallest failing scenario logs its own progress.
-    """
-
-    def on_run_started(self, scenario: Scenario, number: int, *, is_retry: bool) -> None: ...
-    def on_verdict(self, verdict: Verdict) -> None: ...
     def on_rejected(self, scenario: Scenario, reason: str) -> None:
-        """Warn that a scenario cannot run, and why."""
         logger.warning(f"  {scenario.id} cannot run: {reason}")
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import replace
 from pathlib import Path
 
 from msgspec import structs
 
+from meshkit_chaos.campaign.scenario_loop import Campaign
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.errors import UsageError
@@ -16,17 +16,15 @@ from meshkit_chaos.execution.environment_per_run import RunTarget, hide_secrets
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
 from meshkit_chaos.execution.report_file_writer import ReportedResults, report_results
 from meshkit_chaos.execution.run_command_orchestration import (
-    ZERO_DURATION,
-    TargetOptions,
     choose_results_directory,
+    describe_inputs,
     execute_campaign,
-    hold_environment_lease,
-    new_campaign,
 )
 from meshkit_chaos.execution.run_progress_output import live_progress
+from meshkit_chaos.execution.run_request import RunRequest, Selection, TargetOptions, Timing
+from meshkit_chaos.execution.target_opening import hold_environment_lease, open_run_target, permit_scenarios
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import fault_steps
-from meshkit_chaos.plan.cordon_permission import require_cordon_permission
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.model import Repeats, Scenario
 from meshkit_chaos.slo import Duration
@@ -43,19 +41,22 @@ def search_worst_offset(
     """
     with ExitStack() as until_reported:
         with live_progress() as progress:
-            run_target, scenarios = target.open(progress.build_observers(), selection_filter([name]))
-            with closing(run_target), hold_environment_lease(run_target, target.history, None, wait=ZERO_DURATION) as lease:
+            run_target, scenarios = open_run_target(target, progress.build_observers(), selection_filter([name]))
+            with closing(run_target), hold_environment_lease(run_target, target.locking) as lease:
                 scenario = _prepare_scenario(scenarios.scenarios, name, spread, search.runs)
-                require_cordon_permission([scenario], allowed=target.allow_cordon)
-                run_target.authorize_commands([scenario], allow=target.allow_commands)
+                permit_scenarios(run_target, [scenario], target.allow)
                 hide_secrets(run_target, scenarios.scenarios)
                 _warn_if_already_running(run_target)
-                campaign = replace(
-                    new_campaign(
-                        run_target, lease, scenarios, out=choose_results_directory(out), seed=search.seed, listener=progress
+                campaign = Campaign(
+                    request=RunRequest(
+                        target=target, timing=Timing(seed=search.seed), selection=Selection(patterns=(scenario.id,))
                     ),
                     scenarios=(scenario,),
-                    selection=(scenario.id,),
+                    target=run_target,
+                    out=choose_results_directory(out),
+                    provenance=describe_inputs(run_target, scenarios),
+                    lease=lease,
+                    listener=progress,
                     search=search,
                     stop_reason=until_reported.enter_context(latch_signals()).stop_reason,
                 )

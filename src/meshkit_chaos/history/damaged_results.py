@@ -15,6 +15,8 @@ import msgspec
 
 from meshkit_chaos.campaign.invocation_event_log import (
     LOG,
+    RUNS,
+    VERDICT,
     AnnouncedScenario,
     InvocationStarted,
     Line,
@@ -22,7 +24,6 @@ from meshkit_chaos.campaign.invocation_event_log import (
     RunEnded,
 )
 from meshkit_chaos.campaign.result_loader import Results
-from meshkit_chaos.campaign.scenario_loop import RUNS, VERDICT
 from meshkit_chaos.clock import ulid_time
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.history.data_model import DEFAULT_FILE

@@ -12,16 +12,17 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from meshkit_chaos.campaign.scenario_loop import RUNS, RunExecutor, RunRequest
+from meshkit_chaos.campaign.invocation_event_log import RUNS
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.execution.environment_per_run import ScheduledRun
 from meshkit_chaos.indicator_calibration.indicator_reactions import evaluate_reaction
 from meshkit_chaos.indicator_calibration.outage_scenarios import OUTAGES, Outage, build_outage_scenario, default_hold
 from meshkit_chaos.indicator_calibration.results import BLIND, CalibrationResult, OutageResult
 from meshkit_chaos.judge.abort_and_crash_findings import judge_outcome
 from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence, determine_environment_state
 from meshkit_chaos.judge.run_validity_checks import judge_fault_effects, judge_not_run, judge_record_integrity
-from meshkit_chaos.plan import Capabilities, make_plan
+from meshkit_chaos.plan import Capabilities, Plan, make_plan
 from meshkit_chaos.plan.feasibility import find_plan_rejections
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
@@ -56,7 +57,12 @@ class Calibration:
 
 
 def calibrate(
-    calibration: Calibration, *, out: Path, execute: RunExecutor, clock: Clock, stopped: Callable[[], str] = lambda: ""
+    calibration: Calibration,
+    *,
+    out: Path,
+    execute: Callable[[Plan, ScheduledRun], None],
+    clock: Clock,
+    stopped: Callable[[], str] = lambda: "",
 ) -> CalibrationResult:
     """Take all members down in each way that the environment supports, and report which indicators detect the outage.
 
@@ -69,7 +75,7 @@ def calibrate(
         if reason := interrupted or stopped() or _explain_unsupported(calibration, scenario):
             results.append(OutageResult(outage=outage, problem=reason))
             continue
-        run = RunRequest(run=ulid(clock), folder=out / RUNS / scenario.id / "001", repeat=1, subject={})
+        run = ScheduledRun(run=ulid(clock), folder=out / RUNS / scenario.id / "001", repeat=1, subject={})
         try:
             execute(make_plan(scenario, calibration.environment, calibration.capabilities, seed=0), run)
         except CannotRun as error:

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.campaign.result_loader import Results, read_results
-from meshkit_chaos.campaign.scenario_loop import write_derived
+from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.report_file_writer import write_reports
 from meshkit_chaos.logs import logger

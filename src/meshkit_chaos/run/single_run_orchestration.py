@@ -31,7 +31,7 @@ from meshkit_chaos.run_journal.append_only_file_io import Journal, Reader
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RunRequest:
+class RunSetup:
     """Everything that is needed to execute one run: its plan, environment, output directory and metadata.
 
     ``run``: the run's ULID, which also marks an environment that it deploys. ``environment_folder``: as in ``RunStarted``.
@@ -61,7 +61,7 @@ class RunRequest:
     flush_every_s: float = FLUSH_EVERY_S
 
 
-async def run_once(request: RunRequest, clock: Clock) -> ev.Outcome:
+async def run_once(request: RunSetup, clock: Clock) -> ev.Outcome:
     """Execute one run with its journal, watchdog and signal handling, and return its outcome.
 
     Raises JournalUnwritable if the journal cannot be created.
@@ -118,7 +118,7 @@ def _until_output_fails(reader: Reader) -> Reader:
     return read
 
 
-def _build_started_event(request: RunRequest, clock: Clock) -> ev.RunStarted:
+def _build_started_event(request: RunSetup, clock: Clock) -> ev.RunStarted:
     return ev.RunStarted(
         schema=1,
         run=request.run,

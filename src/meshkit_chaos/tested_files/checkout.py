@@ -79,3 +79,24 @@ class Checkout:
 def is_outside(path: str) -> bool:
     """Return whether a path from the repository's root leads out of the repository."""
     return path.startswith("/") or path.partition("/")[0] == os.pardir
+
+
+@dataclass(frozen=True, kw_only=True)
+class Retest:
+    """What a checkout of a commit needs to run the scenarios that the gate requires. Paths start at the repository's root."""
+
+    checkout: Checkout
+    commit: str
+    branch: str
+    """The protected branch that contains the commit, or empty."""
+    file: str
+    scenarios: tuple[str, ...]
+    origin: str
+    """Where the scenarios are defined, as a phrase for messages."""
+    environment: str
+    """The commit's environment file, if the scenario file does not name it."""
+    description: EnvironmentDescription | None
+    files: dict[str, bytes]
+    """The files whose content differs from the commit's."""
+    is_self_contained: bool
+    """Whether the commit itself defines every scenario that is required of it."""
