@@ -1,7 +1,7 @@
 """The dashboard over a large history: what each kind of page costs the server, how large it is.
 
 ``python bench/dashboard.py [--runs 20000] [--scenarios 250] [--postgres] [--folder DIR]``. A history of so
-many runs is made straight in the tables (``many_nights.py``), in SQLite or in a real PostgreSQL (apt package postgresql); with
+many runs is made straight in the tables (``synthetic_history.py``), in SQLite or in a real PostgreSQL (apt package postgresql); with
 ``--folder`` it is kept and found again. Then many different pages of each kind are made as the server makes them, inside this
 process. ``anew``: with nothing remembered, as just after a start. ``ingest``: before each page, one more invocation of all
 scenarios is taken in. Nothing is asserted.
@@ -25,8 +25,8 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
-from many_ingests import ManyIngests
-from many_nights import TABLES, ManyNights, Rows
+from repeated_imports import ManyIngests
+from synthetic_history import TABLES, ManyNights, Rows
 
 TESTS = Path(__file__).parents[1] / "tests"
 sys.path[:0] = [str(TESTS / room) for room in ("history",)]

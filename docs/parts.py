@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 def part(page: str, maker: str) -> str:
-    """What ``maker``, such as ``bench/lucky_nights.py``, made in this page."""
+    """What ``maker``, such as ``bench/intermittent_failures.py``, made in this page."""
     return _around(page, maker)[1].strip("\n") + "\n"
 
 

@@ -80,7 +80,7 @@ def test_an_unfinished_search_reports_that_only_the_confirmation_remains() -> No
 @pytest.mark.slow
 @pytest.mark.parametrize("rate", [1, 0.5, 0.2])
 def test_answers_given_with_95_percent_are_right_that_often(rate: float) -> None:
-    """At least 95 of a hundred histories of all kinds get the right answer. bench/culprit_rates.py runs thousands."""
+    """At least 95 of a hundred histories of all kinds get the right answer. bench/bisect_accuracy.py runs thousands."""
     worlds = [plant_regression(kind, rate=rate, seed=seed) for kind in REGRESSION_KINDS for seed in range(25)]
     assert (
         sum(get_outcome_and_suspects(run_search(one.history, one.mesh)[1]) == ("found", [one.culprit]) for one in worlds) >= 95

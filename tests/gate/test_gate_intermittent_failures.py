@@ -135,12 +135,12 @@ def test_policy_or_override_can_allow_failed_nights() -> None:
 
 @pytest.fixture(scope="module")
 def nights() -> ModuleType:
-    """Load ``bench/lucky_nights.py`` as a module."""
-    spec = importlib.util.spec_from_file_location("lucky_nights", ROOT / "bench" / "lucky_nights.py")
+    """Load ``bench/intermittent_failures.py`` as a module."""
+    spec = importlib.util.spec_from_file_location("intermittent_failures", ROOT / "bench" / "intermittent_failures.py")
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
-    sys.modules["lucky_nights"] = module  # dataclasses resolves annotations through sys.modules
+    sys.modules["intermittent_failures"] = module  # dataclasses resolves annotations through sys.modules
     spec.loader.exec_module(module)
     return module
 
@@ -184,7 +184,7 @@ def test_documented_detection_rates_meet_their_targets(nights: ModuleType) -> No
 @pytest.mark.timeout(1200)
 def test_documented_tables_match_the_simulation(nights: ModuleType) -> None:
     """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
-    assert nights.written() == nights.made(), "run: python bench/lucky_nights.py --write"
+    assert nights.written() == nights.made(), "run: python bench/intermittent_failures.py --write"
 
 
 @pytest.mark.parametrize(

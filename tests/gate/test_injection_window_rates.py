@@ -18,12 +18,12 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="module")
 def rates() -> ModuleType:
-    """Load ``bench/moment_rates.py`` as a module."""
-    spec = importlib.util.spec_from_file_location("moment_rates", ROOT / "bench" / "moment_rates.py")
+    """Load ``bench/injection_window_rates.py`` as a module."""
+    spec = importlib.util.spec_from_file_location("injection_window_rates", ROOT / "bench" / "injection_window_rates.py")
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
-    sys.modules["moment_rates"] = module  # dataclasses resolves annotations through sys.modules
+    sys.modules["injection_window_rates"] = module  # dataclasses resolves annotations through sys.modules
     spec.loader.exec_module(module)
     return module
 
@@ -73,4 +73,4 @@ def test_small_simulation_confirms_the_rates(rates: ModuleType) -> None:
 @pytest.mark.timeout(600)
 def test_documented_tables_match_the_simulation(rates: ModuleType) -> None:
     """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
-    assert rates.written() == rates.made(), "run: python bench/moment_rates.py --write"
+    assert rates.written() == rates.made(), "run: python bench/injection_window_rates.py --write"

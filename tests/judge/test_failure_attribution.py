@@ -24,11 +24,11 @@ ROOT = Path(__file__).parents[2]
 @pytest.fixture(scope="module")
 def study() -> ModuleType:
     """The bench script as a module."""
-    spec = importlib.util.spec_from_file_location("control_arm", ROOT / "bench" / "control_arm.py")
+    spec = importlib.util.spec_from_file_location("control_runs", ROOT / "bench" / "control_runs.py")
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
-    sys.modules["control_arm"] = module  # dataclasses resolve annotations through sys.modules
+    sys.modules["control_runs"] = module  # dataclasses resolve annotations through sys.modules
     spec.loader.exec_module(module)
     return module
 

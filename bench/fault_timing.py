@@ -1,6 +1,6 @@
 """When faults came, against when they were asked for, from journals of runs. Asserts nothing.
 
-``python bench/instants.py [FOLDER…]`` reads every journal below; by default the kept ones of real etcd.
+``python bench/fault_timing.py [FOLDER…]`` reads every journal below; by default the kept ones of real etcd.
 """
 
 from __future__ import annotations

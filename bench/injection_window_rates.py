@@ -25,7 +25,7 @@ DOCS = Path(__file__).resolve().parents[1] / "docs"
 sys.path.append(str(DOCS))
 from parts import part, with_part  # noqa: E402  # a script beside the pages, wherever this one is loaded from
 
-PAGE, MAKER = DOCS / "accuracy.md", "bench/moment_rates.py"
+PAGE, MAKER = DOCS / "accuracy.md", "bench/injection_window_rates.py"
 SECOND = 10**9
 MESHES = 1_000
 MOST = 100

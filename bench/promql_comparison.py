@@ -1,6 +1,6 @@
 """Our evaluator beside a real Prometheus on the same samples: time a query, and that both say the same. Asserts nothing.
 
-Needs ``prometheus`` on PATH. ``python bench/promql_beside_prometheus.py [SERIES] [SAMPLES]``, by default 1,000 of 1,000.
+Needs ``prometheus`` on PATH. ``python bench/promql_comparison.py [SERIES] [SAMPLES]``, by default 1,000 of 1,000.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ DOCS = Path(__file__).resolve().parents[1] / "docs"
 sys.path.append(str(DOCS))
 from parts import part, with_part  # noqa: E402  # a script beside the pages, wherever this one is loaded from
 
-PAGE, MAKER = DOCS / "accuracy.md", "bench/lucky_nights.py"
+PAGE, MAKER = DOCS / "accuracy.md", "bench/intermittent_failures.py"
 SECOND = 10**9
 DAY = 86_400 * SECOND
 HISTORIES = 200

@@ -30,7 +30,7 @@ from parts import part, with_part  # noqa: E402  # a script beside the pages, wh
 
 RUNS: Final = 300
 PAGE: Final = DOCS / "accuracy.md"
-MAKER: Final = "bench/control_arm.py"
+MAKER: Final = "bench/control_runs.py"
 FLAPS: Final = (0.01, 0.10, 0.40)
 PLANS: Final = (
     Repeats(up_to=1, fail_at=1),

@@ -38,7 +38,7 @@ THEIRS: Final = """
 import sys, time
 from prometheus_api_client import MetricRangeDataFrame, PrometheusConnect
 sys.path.insert(0, sys.argv[1])
-from answer_to_convergence import begun, peak, said
+from large_prometheus_response import begun, peak, said
 start = begun()
 answer = PrometheusConnect(url=sys.argv[2]).custom_query(query='{job="mesh"}[3h]')
 said("read", start)
