@@ -1,41 +1,41 @@
-# Named parts of a script, which may run side by side. However the script ends, it tells where its time went.
+# Named steps of a script, which may run in parallel. The time of each step is printed when the script exits.
 
-parts=$(mktemp -d)
+step_logs=$(mktemp -d)
 
-part() { # name, command; its lines of output bear the name
-  local name=$1 began=$SECONDS
+step() { # name, command; each line of output is prefixed with the name
+  local name=$1 started=$SECONDS
   shift
   (
-    trap 'note_cost "$name" "$began"' EXIT
+    trap 'record_time "$name" "$started"' EXIT
     "$@"
-  ) 2>&1 | tee "$parts/$name.log" | sed -u "s/^/[$name] /"
-  touch "$parts/$name.passed" # `set -e` lets no failure get here
+  ) 2>&1 | tee "$step_logs/$name.log" | sed -u "s/^/[$name] /"
+  touch "$step_logs/$name.passed" # `set -e` ends the step before this line if it failed
 }
 
 passed() { # name
-  [ -e "$parts/$1.passed" ]
+  [ -e "$step_logs/$1.passed" ]
 }
 
-note_cost() { # name, the second in which it began
-  local stat=/proc/$BASHPID/stat # its fields 16 and 17: hundredths of a second that the shell's children used
-  awk -v name="$1" -v began="$2" -v ended="$SECONDS" \
-    '{ printf "%6d s %6d s %8d s  %s\n", began, ended - began, ($16 + $17) / 100, name }' "$stat" >>"$parts/costs"
+record_time() { # name, start time in seconds
+  local stat=/proc/$BASHPID/stat # fields 16 and 17: the CPU time of the shell's children, in 1/100 s
+  awk -v name="$1" -v started="$2" -v ended="$SECONDS" \
+    '{ printf "%6d s %6d s %8d s  %s\n", started, ended - started, ($16 + $17) / 100, name }' "$stat" >>"$step_logs/costs"
 }
 
-machine_busy() { # seconds of processor since it booted
+machine_cpu_seconds() { # since boot
   awk '$1 == "cpu" { print int(($2 + $3 + $4 + $7 + $8) / 100) }' /proc/stat
 }
 
-tell_costs() {
-  local log busy=$(($(machine_busy) - busy_before))
+print_times() {
+  local log busy=$(($(machine_cpu_seconds) - busy_before))
   echo "=== where the time went ==="
-  for log in "$parts"/*.log; do # the tables of tests/costs.py
+  for log in "$step_logs"/*.log; do # the tables of tests/costs.py
     sed -n "/^=* costs =*$/,/^=/ s/^ /[$(basename "$log" .log)] /p" "$log"
   done
-  echo "   began    clock  processor"
-  sort -n "$parts/costs"
-  echo "$SECONDS s in all. The machine computed for $busy s, which its $(nproc) cores cannot do in less than $((busy / $(nproc))) s."
+  echo "   start     wall        CPU"
+  sort -n "$step_logs/costs"
+  echo "$SECONDS s in total. The machine used $busy s of CPU, for which its $(nproc) cores need at least $((busy / $(nproc))) s."
 }
 
-busy_before=$(machine_busy)
-trap tell_costs EXIT
+busy_before=$(machine_cpu_seconds)
+trap print_times EXIT

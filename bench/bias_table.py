@@ -1,8 +1,8 @@
-"""What a naive reading makes of a known outage: how long a query over a range window stays out of its band, against the truth.
+"""Compare how long a range query stays outside its threshold with the true length of an outage.
 
-Every request fails for exactly 20 seconds. A counter of the failures is scraped, at every phase of the scrape interval in turn.
-Naive is "the first instant, looked at every second, from which the query is good again"; beside it stands the interval that the
-estimator gives from the raw samples. ``python bench/bias_table.py`` prints the table; with ``--write`` it goes to the docs.
+Every request fails for exactly 20 seconds, and a counter of the failures is scraped at every phase of the scrape interval. The
+naive result is the first second from which the query is good again. The table also shows the interval that the estimator
+derives from the raw samples. ``--write`` updates the documentation.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class Samples:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Row:
-    """Seconds, over all phases: what the query reads (least, mean, most), and the estimator's interval (widest)."""
+    """Seconds over all phases: the query's minimum, mean and maximum, and the estimator's widest interval."""
 
     query: str
     every: int
@@ -66,7 +66,7 @@ def scraped(every: int, phase: int, until: int) -> Samples:
 
 
 def naive(query: str, samples: Samples, *, until: int) -> float:
-    """Seconds from the outage's begin until the query is good for good, looked at every second."""
+    """Return the seconds from the start of the outage until the query stays good, checking once per second."""
     evaluator = Evaluator(parse(query))
     band = Band.parse("<= 0")
     last_bad = BEGAN
@@ -102,7 +102,7 @@ def estimated(samples: Samples, every: int, *, until: int) -> tuple[float, float
 
 
 def rows() -> Iterator[Row]:
-    """One row a query and interval, over all phases of the scrape."""
+    """Compute one row for each query and scrape interval, over all phases of the scrape."""
     for function, window, seconds in ROWS:
         query, every = f"{function}(errors_total[{window}s])", seconds * S
         until = BEGAN + OUTAGE + (window + 4 * seconds) * S
@@ -124,13 +124,13 @@ def rows() -> Iterator[Row]:
         )
 
 
-def written() -> str:
-    """What the page says."""
+def published_tables() -> str:
+    """Return the tables that the documentation shows now."""
     return part(PAGE.read_text(encoding="utf-8"), MAKER)
 
 
-def made() -> str:
-    """The table, as it is today."""
+def render_tables() -> str:
+    """Compute the tables as Markdown."""
     lines = [
         f"In this simulation, every request fails for exactly 20 s. Each row covers {PHASES} alignments of the outage with the",
         "scrapes, and shows the lowest and the highest result:",
@@ -146,6 +146,6 @@ def made() -> str:
 
 if __name__ == "__main__":
     if sys.argv[1:] == ["--write"]:
-        PAGE.write_text(with_part(PAGE.read_text(encoding="utf-8"), MAKER, made()), encoding="utf-8")
+        PAGE.write_text(with_part(PAGE.read_text(encoding="utf-8"), MAKER, render_tables()), encoding="utf-8")
     else:
-        sys.stdout.write(made())
+        sys.stdout.write(render_tables())

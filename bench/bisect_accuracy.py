@@ -1,7 +1,7 @@
-"""How often `bisect` names the right commit and what that costs, beside `git bisect run` and git-bayesect; and `compare`.
+"""Measure the accuracy and cost of `bisect` against `git bisect run` and git-bayesect, and those of `compare`.
 
-Gives the figures of ``docs/accuracy.md``. All are given the same seeded histories. It needs the
-package git-bayesect, and takes about ten minutes; arguments choose kinds of history.
+It prints the figures in ``docs/accuracy.md``. All tools get the same seeded histories. It needs the package git-bayesect, and
+takes about ten minutes. Arguments select kinds of history.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ RATES: Final = (1, 0.5, 0.2)
 
 
 class Answer(NamedTuple):
-    """``commit``: the one that is named; 0 for "no commit did it", None for no answer."""
+    """``commit`` is the commit that a tool blames: 0 if it blames none, and None if it gives no answer."""
 
     commit: int | None
     runs: int
     builds: int
 
 
-def ours(world: made_up.PlantedRegression, chance: random.Random) -> Answer:
+def meshkit_chaos_bisect(world: made_up.PlantedRegression, chance: random.Random) -> Answer:
     del chance
     search, state = made_up.run_search(world.history, world.mesh, runs=MOST_RUNS)
     if state.outcome not in ("found", "good-fails-too"):
@@ -45,12 +45,12 @@ def ours(world: made_up.PlantedRegression, chance: random.Random) -> Answer:
 
 
 def fails(world: made_up.PlantedRegression, commit: int, chance: random.Random) -> bool:
-    """One `meshkit-chaos run`, at whatever moment it draws."""
+    """Simulate one `meshkit-chaos run` at a random injection offset."""
     return world.mesh(commit, InjectionPoint(seed=0, moment=chance.randrange(made_up.WINDOW))).failed
 
 
-def halving(world: made_up.PlantedRegression, chance: random.Random, *, repeats: int) -> Answer:
-    """As `git bisect run` does on a line of commits, with a script that stops at the first failure."""
+def git_bisect(world: made_up.PlantedRegression, chance: random.Random, *, repeats: int) -> Answer:
+    """Search as `git bisect run` does on a linear history, with a script that stops at the first failure."""
     good, bad, runs, builds = 0, world.history.bad, 0, 0
     while bad - good > 1:
         middle = (good + bad) // 2
@@ -61,7 +61,7 @@ def halving(world: made_up.PlantedRegression, chance: random.Random, *, repeats:
 
 
 def bayesect(world: made_up.PlantedRegression, chance: random.Random) -> Answer:
-    """With its defaults. It counts from the newest commit."""
+    """Search with the defaults of git-bayesect, which counts from the newest commit."""
     newest, tried = world.history.bad, []
     search = Bisector([1] * (newest + 1))
     while search.distribution.max() < 0.95 and len(tried) < MOST_RUNS:
@@ -71,9 +71,9 @@ def bayesect(world: made_up.PlantedRegression, chance: random.Random) -> Answer:
 
 
 METHODS: Final = {
-    "`bisect`": ours,
+    "`bisect`": meshkit_chaos_bisect,
     "git-bayesect": bayesect,
-    **{f"`git bisect` ×{repeats}": partial(halving, repeats=repeats) for repeats in (1, 3, 5)},
+    **{f"`git bisect` ×{repeats}": partial(git_bisect, repeats=repeats) for repeats in (1, 3, 5)},
 }
 
 
@@ -96,7 +96,9 @@ def lines(kinds: Iterable[str]) -> Iterator[str]:
     given = []
     for kind in kinds:
         for rate in RATES:
-            methods = [ours] if kind == "machine" else METHODS.values()  # the others take for granted that a commit did it
+            methods = (
+                [meshkit_chaos_bisect] if kind == "machine" else METHODS.values()
+            )  # the others take for granted that a commit did it
             found = [list(answers(method, kind, rate, HISTORIES[kind])) for method in methods]
             given += [right for right, one in found[0] if one.commit is not None]
             yield f"| {kind} | {100 * rate:g} % | {' | '.join(map(cell, found))} |" + " |" * (len(METHODS) - len(found))

@@ -1,10 +1,9 @@
-"""Ours beside the Chaos Toolkit, where both do the same: kill a process, look whether it answers, start it again.
+"""Compare meshkit-chaos with the Chaos Toolkit on one task: kill a process, check whether it responds, and restart it.
 
-The newest ``chaostoolkit`` that installs goes into a throwaway venv (``--chaos PATH`` names one that is there). The first table
-is the wall time of whole processes; of a run, also without what its document asks to be waited for. The second says how each
-ends when the run proves nothing, fails, or is broken off while the member is down, and whether the member is there afterwards.
-Ours starts the member itself and removes it, which is in its time; the Chaos Toolkit is given one that runs. Asserts nothing.
-Linux only: it looks into ``/proc``.
+The newest ``chaostoolkit`` is installed into a temporary virtual environment, unless ``--chaos PATH`` names an existing one.
+The first table shows the wall time of whole processes, with and without the waits that the experiment requests. The second
+shows how each tool exits when a run proves nothing, fails or is interrupted, and whether the member is still there afterwards.
+The time of meshkit-chaos includes starting and removing the member, whereas the Chaos Toolkit gets a running one. Linux only.
 """
 
 from __future__ import annotations
@@ -81,7 +80,7 @@ WRONG: Final = "{check: {http: {url: 'http://${member.host}:${member.port.http}/
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Ended:
+class Outcome:
     code: int
     seconds: float
     said: str
@@ -95,8 +94,7 @@ def answers(port: int) -> bool:
         return False
 
 
-def members(folder: Path) -> list[int]:
-    """Processes that run our member's file."""
+def member_pids(folder: Path) -> list[int]:
     found = []
     for entry in Path("/proc").glob("[0-9]*/cmdline"):
         with suppress(OSError):
@@ -106,7 +104,7 @@ def members(folder: Path) -> list[int]:
 
 
 def clear(folder: Path) -> None:
-    for pid in members(folder):
+    for pid in member_pids(folder):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)
 
@@ -117,10 +115,10 @@ def wait_until(holds: Callable[[], bool], *, within: float) -> None:
         time.sleep(0.02)
 
 
-def ended(
+def run_to_end(
     command: Sequence[str], folder: Path, *, sent: signal.Signals | None = None, down: Callable[[], bool] = bool
-) -> Ended:
-    """Run to its end; ``sent``: once ``down`` holds, and a little later."""
+) -> Outcome:
+    """Run a command until it exits. The signal ``sent`` is sent shortly after ``down`` becomes true."""
     log = folder / "said.txt"
     start = time.perf_counter()
     with log.open("w") as out:
@@ -133,11 +131,11 @@ def ended(
         limit.start()
         code = process.wait()
         limit.cancel()
-    return Ended(code=code, seconds=time.perf_counter() - start, said=log.read_text(encoding="utf-8", errors="replace"))
+    return Outcome(code=code, seconds=time.perf_counter() - start, said=log.read_text(encoding="utf-8", errors="replace"))
 
 
-class Ours:
-    """Each run in a folder of its own."""
+class MeshkitChaos:
+    """Runs meshkit-chaos, with a new directory for each run."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -149,26 +147,26 @@ class Ours:
         (self.folder / "mesh.yaml").write_text(ENVIRONMENT % values, encoding="utf-8")
         (self.folder / "chaos-scenarios.yaml").write_text(SCENARIOS % {**GOOD, **changed}, encoding="utf-8")
 
-    def run(self, *, sent: signal.Signals | None = None, **changed: str) -> tuple[Ended, str]:
+    def run(self, *, sent: signal.Signals | None = None, **changed: str) -> tuple[Outcome, str]:
         self.write(**changed)
         self._runs += 1
         log = self.folder / "said.txt"
-        done = ended(
+        done = run_to_end(
             [self.tool, "run", "--out", f"results-{self._runs}"],
             self.folder,
             sent=sent,
             down=lambda: "   inject " in log.read_text(encoding="utf-8"),
         )
         if sent == signal.SIGKILL:
-            wait_until(lambda: not members(self.folder), within=8)
-        left = len(members(self.folder))
+            wait_until(lambda: not member_pids(self.folder), within=8)
+        left = len(member_pids(self.folder))
         clear(self.folder)
         subprocess.run([self.tool, "recover"], cwd=self.folder, capture_output=True, check=False)
         return done, f"{left} left" if left else "nothing left"
 
 
-class Theirs:
-    """One experiment a run, for a member that runs already."""
+class ChaosToolkit:
+    """Runs one experiment at a time against a member that is already running."""
 
     def __init__(self, folder: Path, tool: str) -> None:
         self.folder, self.tool = folder, tool
@@ -178,7 +176,7 @@ class Theirs:
         self.flags = ["--no-version-check", "--settings", str(folder / "settings.yaml")]
 
     def write(self, *, path: str = "", tolerance: object = 200, restart: bool = True, hold: float = 1) -> None:
-        pid = members(self.folder)[0] if members(self.folder) else 0
+        pid = member_pids(self.folder)[0] if member_pids(self.folder) else 0
         http = {"type": "http", "url": f"http://127.0.0.1:{self.port}/{path}", "timeout": 1}
         start_it = [str(self.folder / "member.py"), str(self.port), "start"]
         start = {
@@ -205,20 +203,20 @@ class Theirs:
 
     def run(
         self, *more: str, sent: signal.Signals | None = None, path: str = "", tolerance: object = 200, restart: bool = True
-    ) -> tuple[Ended, str]:
+    ) -> tuple[Outcome, str]:
         subprocess.run([sys.executable, self.folder / "member.py", str(self.port), "start"], check=True)
         wait_until(lambda: answers(self.port), within=5)
         self.write(path=path, tolerance=tolerance, restart=restart, hold=5 if sent else 1)
         command = [self.tool, *self.flags, "run", *more, "experiment.json"]
-        done = ended(command, self.folder, sent=sent, down=lambda: not answers(self.port))
+        done = run_to_end(command, self.folder, sent=sent, down=lambda: not answers(self.port))
         wait_until(lambda: answers(self.port), within=1)
         there = "member up" if answers(self.port) else "member down"
         clear(self.folder)
         return done, there
 
 
-def times(ours: Ours, theirs: Theirs, often: int) -> None:
-    """Whole processes: the least and the median."""
+def compare_times(ours: MeshkitChaos, theirs: ChaosToolkit, often: int) -> None:
+    """Compare the minimum and median times of whole processes."""
     ours.write()
     theirs.write()
     print(f"{'process':<26} {'ours min':>9} {'median':>7} {'theirs min':>11} {'median':>7}  x theirs (min)")
@@ -229,14 +227,18 @@ def times(ours: Ours, theirs: Theirs, often: int) -> None:
         "lint's libraries alone": (libraries_of("lint"), [theirs.tool, *theirs.flags, "validate", "experiment.json"]),
     }
     for title, (mine, other) in pairs.items():
-        found = [[ended(command, ours.folder).seconds * 1000 for _ in range(often + 1)][1:] for command in (mine, other)]
+        found = [[run_to_end(command, ours.folder).seconds * 1000 for _ in range(often + 1)][1:] for command in (mine, other)]
         row(title, *found)
     runs = [[one().seconds * 1000 for _ in range(3)] for one in (lambda: ours.run()[0], lambda: theirs.run()[0])]
     row("run", *runs)
     beyond = [ms - WAITS_THEIRS * 1000 for ms in runs[1]]
     row("run, less what it waits", [ms - WAITS_OURS * 1000 for ms in runs[0]], beyond)
     for name in ("run", "watchdog"):
-        row(f"{name}'s libraries alone", [ended(libraries_of(name), ours.folder).seconds * 1000 for _ in range(often)], beyond)
+        row(
+            f"{name}'s libraries alone",
+            [run_to_end(libraries_of(name), ours.folder).seconds * 1000 for _ in range(often)],
+            beyond,
+        )
 
 
 def row(title: str, mine: list[float], other: list[float]) -> None:
@@ -248,8 +250,8 @@ def row(title: str, mine: list[float], other: list[float]) -> None:
     )
 
 
-def endings(ours: Ours, theirs: Theirs) -> None:
-    """How each ends, and its word for it."""
+def compare_outcomes(ours: MeshkitChaos, theirs: ChaosToolkit) -> None:
+    """Compare each tool's exit code and reported status."""
     print(f"\n{'case':<26} {'tool':<7} {'exit':>4}  {'afterwards':<13} its word")
     errors = {"type": "regex", "target": "body", "pattern": "mesh_errors [0-5]"}
     objective = "{converge: errors, within: 1s, settle: 300ms, disturbance: optional}"
@@ -280,19 +282,19 @@ def endings(ours: Ours, theirs: Theirs) -> None:
         for tool, one in zip(("ours", "theirs"), pair, strict=True):
             if one is not None:
                 done, after = one()
-                print(f"{title:<26} {tool:<7} {done.code:>4}  {after:<13} {word(done.said)}", flush=True)
+                print(f"{title:<26} {tool:<7} {done.code:>4}  {after:<13} {status_line(done.said)}", flush=True)
 
 
-def word(said: str) -> str:
-    """The line that says how it ended."""
+def status_line(said: str) -> str:
+    """Return the line of output that reports the outcome."""
     lines = [" ".join(line.split()) for line in said.splitlines()]
     wanted = [line for line in lines if "exited with code" in line or line.startswith(("✓ ", "✗ ", "? ", "! ", "- ", "– "))]
     found = (wanted or [line for line in lines if line] or ["(nothing)"])[-1]
     return found.split("INFO] ")[-1][:80]
 
 
-def chaos(folder: Path, given: str) -> tuple[str, str]:
-    """The command and its version, or why there is none."""
+def find_chaos_toolkit(folder: Path, given: str) -> tuple[str, str]:
+    """Return the command and its version, or the reason why it is not available."""
     tool = given
     if not tool:
         python, tool = folder / "venv" / "bin" / "python", str(folder / "venv" / "bin" / "chaos")
@@ -315,14 +317,14 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         (folder / "member.py").write_text(MEMBER, encoding="utf-8")
-        tool, version = chaos(folder, given.chaos)
+        tool, version = find_chaos_toolkit(folder, given.chaos)
         print(version)
         if not tool:
             return
-        ours, theirs = Ours(folder), Theirs(folder, tool)
+        ours, theirs = MeshkitChaos(folder), ChaosToolkit(folder, tool)
         try:
-            times(ours, theirs, given.n)
-            endings(ours, theirs)
+            compare_times(ours, theirs, given.n)
+            compare_outcomes(ours, theirs)
         finally:
             clear(folder)
 

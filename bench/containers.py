@@ -1,7 +1,7 @@
-"""What containers cost, and whether they tell the same as processes: the Compose figures in bench/README.md.
+"""Measure the overhead of Compose environments, and compare their verdicts with those of local processes.
 
-Needs Docker, and the image of examples/etcd/compose.yaml. ``python bench/containers.py overhead`` deploys and removes that
-project in turn with a bare Compose; ``kinds`` runs scenarios of the etcd pack on each kind of environment.
+It needs Docker and the image of examples/etcd/compose.yaml. ``python bench/containers.py overhead`` deploys and removes that
+project, alternating with plain Compose. ``kinds`` runs scenarios of the etcd pack on each kind of environment.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ def now() -> float:
     return CLOCK.monotonic_ns() / 1e9
 
 
-async def bare() -> tuple[float, float]:
-    """Seconds up and down. Members are killed at once, as we do it."""
+async def time_plain_compose() -> tuple[float, float]:
+    """Return the seconds to deploy and to remove. Members are killed at once, as meshkit-chaos does."""
     compose = (*await find_compose(os.environ), "--project-name=chaos-bench", f"--file={EXAMPLE / 'compose.yaml'}")
     began = now()
     await capture_output((*compose, "up", "--detach"), what="up", env=os.environ)
@@ -47,8 +47,8 @@ async def bare() -> tuple[float, float]:
     return up - began, now() - up
 
 
-async def ours(folder: Path) -> tuple[float, float]:
-    """The same, with reading the files and collecting logs. Neither side waits for etcd's first election."""
+async def time_meshkit_chaos(folder: Path) -> tuple[float, float]:
+    """Return the same times, including reading the files and collecting logs. Neither waits for etcd's first election."""
     description = structs.replace(load_environment(DOCUMENT.read_bytes(), path=str(DOCUMENT)).value, ready=None)
     began = now()
     environment = await DRIVER.prepare(
@@ -67,7 +67,9 @@ async def ours(folder: Path) -> tuple[float, float]:
 
 
 def overhead(folder: Path) -> None:
-    pairs = [(asyncio.run(bare()), asyncio.run(ours(folder / str(number)))) for number in range(TIMES)]
+    pairs = [
+        (asyncio.run(time_plain_compose()), asyncio.run(time_meshkit_chaos(folder / str(number)))) for number in range(TIMES)
+    ]
     for name, times in zip(("Compose alone", "meshkit-chaos"), zip(*pairs, strict=True), strict=True):
         up, down = map(statistics.median, zip(*times, strict=True))
         print(f"| {name} | {up:.2f} s | {down:.2f} s |")

@@ -1,8 +1,7 @@
-"""How often a fault that does nothing is blamed on a mesh that flaps by itself, with and without the control arm.
+"""Measure how often a harmless fault is blamed for a system's own flapping, with and without control runs.
 
-Gives the tables in ``docs/accuracy.md`` about control runs; ``--write`` writes them there. Every run is a whole one, in
-virtual time, judged as any other; each has a seed of its own, so they are the same wherever they are made. It takes
-some minutes.
+``--write`` updates the tables in ``docs/accuracy.md``. Each run is a complete, seeded run in virtual time, so the tables are
+the same on every machine. It takes a few minutes.
 """
 
 from __future__ import annotations
@@ -62,7 +61,7 @@ scenarios:
 
 @dataclass(frozen=True, slots=True)
 class Share:
-    """In how many runs the objective failed, of those that decided it."""
+    """The number of runs in which the objective failed, out of those in which it passed or failed."""
 
     failed: int
     decided: int
@@ -73,7 +72,7 @@ class Share:
 
 
 def flapping(share: float, chance: random.Random) -> World:
-    """Nobody leads for two seconds, again and again at random, and so for this share of the time."""
+    """Simulate random two-second periods without a leader, which add up to this share of the time."""
     pause = _LASTING * (1 - share) / share
     return World(out_of_order=tuple(_outages(pause, chance)))
 
@@ -88,7 +87,7 @@ def _outages(pause: float, chance: random.Random) -> Iterator[WorldWindow]:
 
 
 def failures(share: float, *, control: bool, runs: int = RUNS) -> Share:
-    """Run the scenario so often, with its fault or without it."""
+    """Run the scenario repeatedly, with or without its fault."""
     scenario, mesh = load_scenarios(_SCENARIO, path="study").value, load_environment(_MESH, path="mesh").value
     assert scenario is not None
     assert mesh is not None
@@ -102,21 +101,18 @@ def failures(share: float, *, control: bool, runs: int = RUNS) -> Share:
 
 
 def blamed(repeats: Repeats, fails: float, without: float) -> float:
-    """The chance, exactly, that the control arm blames the fault: of runs that fail so often, with it and without it.
-
-    The failures of a flaky pass are told, too.
-    """
+    """Return the exact probability that control runs attribute the failures to the fault, including those of a flaky pass."""
     needed = repeats.up_to - repeats.fail_at + 1
     failed = [(repeats.fail_at, passes, comb(repeats.fail_at + passes - 1, passes)) for passes in range(needed)]
     flaky = [(failures, needed, comb(failures + needed - 1, failures)) for failures in range(1, repeats.fail_at)]
     return sum(
-        ways * fails**failures * (1 - fails) ** passes * _told(failures, failures + passes, without)
+        ways * fails**failures * (1 - fails) ** passes * _significance_chance(failures, failures + passes, without)
         for failures, passes, ways in (*failed, *flaky)
     )
 
 
-def _told(failed: int, runs: int, without: float) -> float:
-    """The chance that as many control runs fail so seldom that chance does not explain the difference."""
+def _significance_chance(failed: int, runs: int, without: float) -> float:
+    """Return the probability that the control runs fail so rarely that chance cannot explain the difference."""
     return sum(
         comb(runs, other) * without**other * (1 - without) ** (runs - other)
         for other in range(runs + 1)
@@ -124,30 +120,30 @@ def _told(failed: int, runs: int, without: float) -> float:
     )
 
 
-def measured() -> dict[float, tuple[Share, Share]]:
-    """For each share of the time in which the mesh flaps: what failed with the fault, and without it."""
+def measure() -> dict[float, tuple[Share, Share]]:
+    """Count the failures with and without the fault, for each share of time in which the system flaps."""
     return {share: (failures(share, control=False), failures(share, control=True)) for share in FLAPS}
 
 
-def written() -> str:
-    """What the page says."""
+def published_tables() -> str:
+    """Return the tables that the documentation shows now."""
     return part(PAGE.read_text(encoding="utf-8"), MAKER)
 
 
-def made(found: Mapping[float, tuple[Share, Share]]) -> str:
-    """All tables, as they are today."""
+def render_tables(found: Mapping[float, tuple[Share, Share]]) -> str:
+    """Compute the tables as Markdown."""
     plans = " | ".join(_plan(plan) for plan in PLANS)
     header = f"| No leader | Failed with the fault | Failed without the fault | {plans} |"
     lines = [_OPENING, header, "|---" * (3 + len(PLANS)) + "|"]
     for share, (real, other) in found.items():
         rate = (real.failed + other.failed) / (real.decided + other.decided)
         alone = " | ".join(_percent(failure_probability(plan, rate)) for plan in PLANS)
-        lines.append(f"| {100 * share:.0f} % of the time | {_said(real)} | {_said(other)} | {alone} |")
+        lines.append(f"| {100 * share:.0f} % of the time | {_format_share(real)} | {_format_share(other)} | {alone} |")
     return "\n".join(lines) + "\n" + exact()
 
 
 def exact() -> str:
-    """What holds for any mesh."""
+    """Compute the figures that apply to any system."""
     harmful = " | ".join(f"Harmful fault, {rate} % background" for rate in (0, 10, 40))
     lines = [_EXACT, f"| `repeats` | Harmless fault, worst case | {harmful} |", "|---|---|---|---|---|"]
     for plan in PLANS:
@@ -157,7 +153,7 @@ def exact() -> str:
     return "\n".join(lines) + "\n"
 
 
-def _said(share: Share) -> str:
+def _format_share(share: Share) -> str:
     return f"{share.failed} of {share.decided}"
 
 
@@ -184,7 +180,7 @@ in every run. The *background* rate is the share of runs in which the objective 
 """
 
 if __name__ == "__main__":
-    tables = made(measured())
+    tables = render_tables(measure())
     if sys.argv[1:] == ["--write"]:
         PAGE.write_text(with_part(PAGE.read_text(encoding="utf-8"), MAKER, tables), encoding="utf-8")
     else:

@@ -1,10 +1,9 @@
-"""The dashboard over a large history: what each kind of page costs the server, how large it is.
+"""Measure the time and size of each kind of dashboard page over a large history.
 
-``python bench/dashboard.py [--runs 20000] [--scenarios 250] [--postgres] [--folder DIR]``. A history of so
-many runs is made straight in the tables (``synthetic_history.py``), in SQLite or in a real PostgreSQL (apt package postgresql); with
-``--folder`` it is kept and found again. Then many different pages of each kind are made as the server makes them, inside this
-process. ``anew``: with nothing remembered, as just after a start. ``ingest``: before each page, one more invocation of all
-scenarios is taken in. Nothing is asserted.
+``python bench/dashboard.py [--runs 20000] [--scenarios 250] [--postgres] [--folder DIR]`` writes a synthetic history directly
+into SQLite or a real PostgreSQL (Debian's postgresql). With ``--folder``, the history is kept and reused. The script then
+renders many pages of each kind in this process. ``anew`` is with empty caches, as after a start. ``ingest`` imports one more
+invocation of all scenarios before each page.
 """
 
 from __future__ import annotations
@@ -25,8 +24,8 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
-from repeated_imports import ManyIngests
-from synthetic_history import TABLES, ManyNights, Rows
+from repeated_imports import RepeatedImports
+from synthetic_history import TABLES, Rows, SyntheticHistory
 
 TESTS = Path(__file__).parents[1] / "tests"
 sys.path[:0] = [str(TESTS / room) for room in ("history",)]
@@ -68,16 +67,16 @@ def main() -> None:
     options = parser.parse_args()
     preload_msgspec_types()
     gc.set_threshold(*GC_THRESHOLDS)  # as the server does
-    many = ManyNights(options.runs, scenarios=options.scenarios)
+    many = SyntheticHistory(options.runs, scenarios=options.scenarios)
     with tempfile.TemporaryDirectory() as scratch:
         folder = options.folder or Path(scratch)
-        with filled(many, folder, postgres=options.postgres) as database:
-            tell_pages(database, many, count=options.pages)
+        with filled_database(many, folder, postgres=options.postgres) as database:
+            print_page_times(database, many, count=options.pages)
 
 
 @contextlib.contextmanager
-def filled(many: ManyNights, folder: Path, *, postgres: bool) -> Iterator[Database]:
-    """The history in a database. PostgreSQL lives as long as this."""
+def filled_database(many: SyntheticHistory, folder: Path, *, postgres: bool) -> Iterator[Database]:
+    """Provide the history in a database. PostgreSQL runs until the context ends."""
     with contextlib.ExitStack() as stack:
         if postgres:
             where = stack.enter_context(run_postgres())
@@ -96,7 +95,7 @@ def filled(many: ManyNights, folder: Path, *, postgres: bool) -> Iterator[Databa
         yield database
 
 
-def into_sqlite(database: Database, many: ManyNights) -> None:
+def into_sqlite(database: Database, many: SyntheticHistory) -> None:
     path = database.name.removeprefix("sqlite:///")
     with contextlib.closing(sqlite3.connect(path, isolation_level=None)) as connection:
         connection.execute("PRAGMA synchronous = OFF")
@@ -112,7 +111,7 @@ def into_sqlite(database: Database, many: ManyNights) -> None:
         connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
 
-def into_postgres(database: Database, many: ManyNights) -> None:
+def into_postgres(database: Database, many: SyntheticHistory) -> None:
     for nights in _batches(many, 20):
         with database.writing() as connection:
             cursor = connection.connection.cursor()
@@ -126,7 +125,7 @@ def into_postgres(database: Database, many: ManyNights) -> None:
         connection.exec_driver_sql("ANALYZE")
 
 
-def _batches(many: ManyNights, size: int) -> Iterator[list[Rows]]:
+def _batches(many: SyntheticHistory, size: int) -> Iterator[list[Rows]]:
     nights, done = iter(many), 0
     while found := list(islice(nights, size)):
         yield found
@@ -141,7 +140,7 @@ def _together(nights: Iterable[Rows]) -> Iterator[tuple[str, list[tuple[Any, ...
         yield table, [row for one in held for row in one[table]]
 
 
-def made_of(database: Database, many: ManyNights, *, remember: bool = True) -> DataSources:
+def build_data_sources(database: Database, many: SyntheticHistory, *, remember: bool = True) -> DataSources:
     clock = ManualClock(wall_ns=many.now)
     policy = load_policy(POLICY, path="chaos-gate.yaml").value
     assert policy is not None
@@ -155,8 +154,8 @@ def made_of(database: Database, many: ManyNights, *, remember: bool = True) -> D
 Made = Callable[[], bytes | None]
 
 
-def questions(sources: DataSources, many: ManyNights, *, count: int) -> dict[str, list[Made]]:
-    """By kind, what is asked: different pages where there are different ones."""
+def requests_by_kind(sources: DataSources, many: SyntheticHistory, *, count: int) -> dict[str, list[Made]]:
+    """Return the pages to request for each kind of page."""
     site, feeds = Site(sources), StatusFeeds(sources)
     api, chance = Api(sources.reader, feeds, sources.evidence), random.Random(7)
     scenarios = chance.sample(many.names, min(count, len(many.names)))
@@ -203,17 +202,17 @@ def _bytes(text: str | None) -> bytes | None:
     return None if text is None else text.encode()
 
 
-def tell_pages(database: Database, many: ManyNights, *, count: int) -> None:
-    first = tell_anew(made_of(database, many, remember=False), many)
-    after = after_ingests(made_of(database, many), database, many, count=count)
+def print_page_times(database: Database, many: SyntheticHistory, *, count: int) -> None:
+    first = print_cold_times(build_data_sources(database, many, remember=False), many)
+    after = time_after_imports(build_data_sources(database, many), database, many, count=count)
     names = " ".join(f"{one:>8}" for one in ("cpu p95", "p50 ms", "p95 ms", "max ms"))
     print(f"{'page':<30} {'anew ms':>8} {'ingest cpu p95':>14} {'p50 ms':>8} {'p95 ms':>8} {names} {'kB':>7}  gzip kB")
-    sources = made_of(database, many)
+    sources = build_data_sources(database, many)
     began = time.perf_counter()
     while not sources.decision_snapshot().current:  # it waits by itself
         pass
     print(f"the gate decided in {time.perf_counter() - began:.1f} s, beside the pages")
-    for kind, several in questions(sources, many, count=count).items():
+    for kind, several in requests_by_kind(sources, many, count=count).items():
         several[0]()  # templates are read once
         took, used, sizes, packed = [], [], [], []
         for number, make in enumerate(several):
@@ -225,7 +224,7 @@ def tell_pages(database: Database, many: ManyNights, *, count: int) -> None:
             sizes.append(len(body or b""))
             if number < 3:
                 packed.append(len(gzip.compress(body or b"", 6)))
-        p95, cpu = ninety_fifth(took), ninety_fifth(used)
+        p95, cpu = percentile_95(took), percentile_95(used)
         told = f"{first[kind]:.1f}" if kind in first else "-"
         print(
             f"{kind:<30} {told:>8} {after[kind]} {cpu:8.1f} {statistics.median(took):8.1f} {p95:8.1f} {max(took):8.1f} "
@@ -233,19 +232,19 @@ def tell_pages(database: Database, many: ManyNights, *, count: int) -> None:
         )
 
 
-def ninety_fifth(times: list[float]) -> float:
+def percentile_95(times: list[float]) -> float:
     return sorted(times)[min(len(times) - 1, round(0.95 * len(times)))]
 
 
-def after_ingests(sources: DataSources, database: Database, many: ManyNights, *, count: int) -> dict[str, str]:
-    """By kind, what pages take in ms after one more ingest each (processor p95, p50, p95); the gate decides beside them."""
+def time_after_imports(sources: DataSources, database: Database, many: SyntheticHistory, *, count: int) -> dict[str, str]:
+    """Return the ms per page after one more import each (CPU p95, wall p50 and p95), while the gate is evaluated."""
     took: dict[str, list[float]] = {}
     used: dict[str, list[float]] = {}
-    for kind, several in questions(sources, many, count=count).items():
-        ingests = ManyIngests(database)
+    for kind, several in requests_by_kind(sources, many, count=count).items():
+        ingests = RepeatedImports(database)
         several[0]()
         for make in several:
-            ingests.one()
+            ingests.import_one()
             began, began_cpu = time.perf_counter(), time.thread_time()
             with sources.gate.traffic.page():
                 make()
@@ -255,15 +254,15 @@ def after_ingests(sources: DataSources, database: Database, many: ManyNights, *,
     while not sources.decision_snapshot().current:  # else it would go on deciding beside what is measured next
         pass
     return {
-        kind: f"{ninety_fifth(used[kind]):14.1f} {statistics.median(took[kind]):8.1f} {ninety_fifth(took[kind]):8.1f}"
+        kind: f"{percentile_95(used[kind]):14.1f} {statistics.median(took[kind]):8.1f} {percentile_95(took[kind]):8.1f}"
         for kind in took
     }
 
 
-def tell_anew(sources: DataSources, many: ManyNights) -> dict[str, float]:
-    """How long the first page of each kind takes, in ms; without those that would wait for the gate."""
+def print_cold_times(sources: DataSources, many: SyntheticHistory) -> dict[str, float]:
+    """Print the ms for the first page of each kind, except pages that wait for the gate."""
     first = {}
-    for kind, several in questions(sources, many, count=2).items():
+    for kind, several in requests_by_kind(sources, many, count=2).items():
         if kind not in (page_url_paths.GATE, "/metrics"):
             began = time.perf_counter()
             several[-1]()

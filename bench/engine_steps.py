@@ -1,6 +1,6 @@
-"""What a step costs beside what it does: the engine, and the journal with and without sync, on disk and in memory.
+"""Measure the overhead of a step in the engine, and of the journal with and without sync, on disk and in memory.
 
-Runs the simulated mesh in virtual time, so that all the wall time there is is ours. Asserts nothing.
+The simulated system runs in virtual time, so all the wall time is overhead.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def lab() -> EnvironmentDescription:
 
 
 def run(steps: str, folder: Path) -> tuple[float, int, int]:
-    """Wall seconds, entries and rounds of one run with these steps."""
+    """Return the wall seconds, journal entries and scrapes of one run with these steps."""
     text = (DEMO / "chaos-scenarios.yaml").read_text(encoding="utf-8").split("scenarios:\n")[0]
     scenario = f"""scenarios:
   - id: steps
@@ -55,7 +55,7 @@ def run(steps: str, folder: Path) -> tuple[float, int, int]:
 
 
 def faults(count: int) -> str:
-    """Faults that are over as soon as they are there: four synced entries each."""
+    """Measure faults that end immediately. Each writes four synced journal entries."""
     return ", ".join(f"{{fault: pause, id: f{number}, target: {{names: [etcd-1]}}, hold: 1ms}}" for number in range(count))
 
 

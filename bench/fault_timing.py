@@ -1,6 +1,7 @@
-"""When faults came, against when they were asked for, from journals of runs. Asserts nothing.
+"""Compare the actual times of faults with the planned ones, from the journals of runs.
 
-``python bench/fault_timing.py [FOLDER…]`` reads every journal below; by default the kept ones of real etcd.
+``python bench/fault_timing.py [FOLDER…]`` reads every journal in the folders. The default is the stored journals of real etcd
+runs.
 """
 
 from __future__ import annotations
@@ -17,8 +18,8 @@ from meshkit_chaos.run_journal.stored_run_reader import read_record
 KEPT = Path(__file__).parent.parent / "tests" / "journals"
 
 
-def facts(record: Record) -> dict[str, list[float]]:
-    """Milliseconds by what they are of."""
+def collect_delays(record: Record) -> dict[str, list[float]]:
+    """Return the delays in ms, by what was delayed."""
     out: dict[str, list[float]] = {}
     injected = {event.node: entry.t for entry, event in record.of(ev.FaultInjected)}
     held = {event.node: entry.t for entry, event in record.of(ev.HoldDone)}
@@ -49,7 +50,7 @@ def main() -> None:
     journals = sorted({path.parent for place in places for path in place.rglob("journal.jsonl")})
     joined: dict[str, list[float]] = {}
     for folder in journals:
-        for name, spans in facts(read_record(folder)).items():
+        for name, spans in collect_delays(read_record(folder)).items():
             joined.setdefault(name, []).extend(spans)
     print(f"{len(journals)} runs\n{'ms':<34} {'n':>5} {'median':>8} {'99th':>8} {'most':>8}")
     for name, spans in sorted(joined.items()):

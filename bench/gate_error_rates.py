@@ -1,7 +1,7 @@
-"""How often the gate's comparisons blame an unchanged subject, and how often they see a worse one: by simulation.
+"""Simulate how often the gate's comparisons block an unchanged build, and how often they detect a worse one.
 
-Gives a part of ``docs/accuracy.md``; ``--write`` writes it there. Every history is made from a seed of its own, so the part is
-the same wherever it is made. It takes about a minute.
+``--write`` updates the tables in ``docs/accuracy.md``. Every history is seeded, so the tables are the same on every machine. It
+takes about a minute.
 """
 
 from __future__ import annotations
@@ -63,17 +63,17 @@ def exact(value: float) -> TimeInterval:
     return TimeInterval(round(value), round(value))
 
 
-def even(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
-    """Log-normal around a second, each measured exactly."""
+def log_normal(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
+    """Times around one second, each measured exactly."""
     del release
     return [exact(1000 * MS * chance.lognormvariate(0, 0.3)) for _ in range(runs)]
 
 
 def scraped(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
-    """The same, seen by rounds of 200 ms: intervals."""
+    """Log-normal times that are measured as intervals, with a scrape every 200 ms."""
     return [
         TimeInterval(one.lo // (200 * MS) * 200 * MS, (one.lo // (200 * MS) + 1) * 200 * MS)
-        for one in even(chance, release, runs)
+        for one in log_normal(chance, release, runs)
     ]
 
 
@@ -84,41 +84,41 @@ def tied(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
 
 
 def censored(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
-    """One in five did not end while it was watched."""
-    return [TimeInterval(one.lo, None) if chance.random() < 0.2 else one for one in even(chance, release, runs)]
+    """One recovery in five does not finish while it is observed."""
+    return [TimeInterval(one.lo, None) if chance.random() < 0.2 else one for one in log_normal(chance, release, runs)]
 
 
-def creeping(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
-    """Every release 10 % slower than the one before, through no fault of its own: drift."""
-    return [exact(one.lo * 1.1**-release) for one in even(chance, release, runs)]
+def drifting(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
+    """Every release is 10 % slower than the one before, for reasons outside the build."""
+    return [exact(one.lo * 1.1**-release) for one in log_normal(chance, release, runs)]
 
 
-def moody(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
-    """Each release is measured on a day of its own, and days differ by 30 %: runs of one release are alike."""
+def varying_by_day(chance: random.Random, release: int, runs: int) -> list[TimeInterval]:
+    """Each release is measured on a different day, and days differ by 30 %."""
     day = chance.lognormvariate(0, 0.3)
-    return [exact(one.lo * day) for one in even(chance, release, runs)]
+    return [exact(one.lo * day) for one in log_normal(chance, release, runs)]
 
 
 WORLDS = (
-    World(name="times, one release", label="One earlier release", times=even),
-    World(name="times, the worst of three releases", label="Three earlier releases", times=even, releases=3),
-    World(name="times, 10 new runs against 60", label="More runs", times=even, new=10, old=60),
+    World(name="times, one release", label="One earlier release", times=log_normal),
+    World(name="times, the worst of three releases", label="Three earlier releases", times=log_normal, releases=3),
+    World(name="times, 10 new runs against 60", label="More runs", times=log_normal, new=10, old=60),
     World(name="times as intervals of 200 ms", label="Times measured as 200 ms intervals", times=scraped),
     World(name="times in whole seconds: ties", label="Times in whole seconds, with many ties", times=tied),
     World(name="times, one in five censored", label="One time in five has no upper bound", times=censored),
-    World(name="times and 10 % failures", label="10 % of runs fail", times=even, fails=0.1, releases=3),
-    World(name="30 % failures, 10 new runs", label="30 % of runs fail", times=even, fails=0.3, new=10, old=60),
+    World(name="times and 10 % failures", label="10 % of runs fail", times=log_normal, fails=0.1, releases=3),
+    World(name="30 % failures, 10 new runs", label="30 % of runs fail", times=log_normal, fails=0.3, new=10, old=60),
     World(
         name="**drift**: each release 10 % slower",
         label="**Drift**: conditions get 10 % slower with each release",
-        times=creeping,
+        times=drifting,
         releases=3,
         exchangeable=False,
     ),
     World(
         name="**drift**: a good or bad day for each release",
         label="**Drift**: each release is measured on a fast or a slow day",
-        times=moody,
+        times=varying_by_day,
         releases=3,
         exchangeable=False,
     ),
@@ -132,7 +132,7 @@ def sample(world: World, chance: random.Random, *, release: int, runs: int) -> O
 
 
 def false_alarms(world: World, *, histories: int = HISTORIES) -> int:
-    """In how many histories the subject is blamed."""
+    """Count the histories in which an unchanged build is blocked."""
     blamed = 0
     for seed in range(histories):
         chance = random.Random(f"{world.name} {seed}")
@@ -154,7 +154,7 @@ def upper_bound(seen: int, of: int, *, confidence: float = 0.99) -> float:
 
 
 def _tail(seen: int, of: int, rate: float) -> float:
-    """The chance of at most so many."""
+    """Return the lower tail of the binomial distribution."""
     whole = lgamma(of + 1)
     return sum(
         exp(whole - lgamma(k + 1) - lgamma(of - k + 1) + k * log(rate) + (of - k) * log1p(-rate)) for k in range(seen + 1)
@@ -163,7 +163,7 @@ def _tail(seen: int, of: int, rate: float) -> float:
 
 @dataclass(frozen=True, kw_only=True)
 class Power:
-    """A comparison of one kind: what is printed for it, and how often it blamed."""
+    """The description of one kind of comparison, and how often it blocked the build."""
 
     kind: str
     new: int
@@ -177,7 +177,7 @@ POWERS = [(kind, new, old) for kind in ("failures", "time") for new, old in ((3,
 
 
 def power(kind: str, new: int, old: int, *, histories: int = HISTORIES, rate: float = 0.02) -> Power:
-    """Compare a subject that is as bad as the stated alternative: half of its runs fail, or 9 in 10 are slower."""
+    """Compare a build that is as bad as the stated alternative: half of its runs fail, or 9 in 10 are slower."""
     rules = structs.replace(STRICT, false_alarms=Ratio(rate))
     blamed, printed = 0, 0.0
     for seed in range(histories):
@@ -199,13 +199,13 @@ def alternative(kind: str, chance: random.Random, *, new: int, old: int) -> tupl
     return ObjectiveSample(runs=old, failures=0, times=before), ObjectiveSample(runs=new, failures=0, times=after)
 
 
-def written() -> str:
-    """What the page says."""
+def published_tables() -> str:
+    """Return the tables that the documentation shows now."""
     return part(PAGE.read_text(encoding="utf-8"), MAKER)
 
 
-def made() -> str:
-    """Both tables, as they are today."""
+def render_tables() -> str:
+    """Compute the tables as Markdown."""
     lines = [_OPENING, _HEAD]
     for world in WORLDS:
         blamed = false_alarms(world)
@@ -237,7 +237,7 @@ reported power is the value that `gate check` prints next to the comparison.
 
 if __name__ == "__main__":
     if sys.argv[1:] == ["--write"]:
-        tables = made()
+        tables = render_tables()
         PAGE.write_text(with_part(PAGE.read_text(encoding="utf-8"), MAKER, tables), encoding="utf-8")
     else:
-        sys.stdout.write(made())
+        sys.stdout.write(render_tables())

@@ -1,6 +1,6 @@
-"""``gate check`` over a history of 1,000,000 verdicts: how long asking and deciding take, beyond start-up. Asserts nothing.
+"""Measure ``gate check`` over a history of 1,000,000 verdicts, without its start-up time.
 
-``python bench/gate_million.py [RESULTS] [FOLDER]`` fills FOLDER as ``history_million.py`` does, or takes it as it is.
+``python bench/gate_million.py [RESULTS] [FOLDER]`` fills FOLDER as ``history_million.py`` does, or reuses it.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ POLICIES = {
 
 
 def main(results: int, folder: Path) -> None:
-    """Fill, then ask each policy about the newest build."""
+    """Fill the history, then check the newest build against each policy."""
     path = folder / "index.sqlite"
     if not path.exists():
         open_sqlite(path).close()

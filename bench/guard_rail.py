@@ -1,7 +1,7 @@
-"""How soon a guard rail acts: from the end of the round that shows the breach to the abort, and to the intent to undo.
+"""Measure a guard rail's delay from the scrape that shows the breach to the abort, and to the start of the rollback.
 
-Each run is a real one on three listening processes, of which one is killed for longer than the guard rail allows. The aim is
-250 ms. Asserts nothing. ``--runs N``: how many (30 by default, each takes about two seconds).
+Each run uses three real processes, and kills one for longer than the guard rail allows. The target is 250 ms. ``--runs N`` sets
+the number of runs, which take about two seconds each. The default is 30.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from test_guard_rail_live import aborted_run, delays  # the same run that the te
 AIM_MS: Final = 250
 
 
-def measured(runs: int) -> list[tuple[int, int]]:
+def measure(runs: int) -> list[tuple[int, int]]:
     out = []
     for _ in range(runs):
         with tempfile.TemporaryDirectory() as folder, contextlib.redirect_stdout(io.StringIO()):
@@ -37,7 +37,7 @@ def quantile(values: list[int], share: float) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runs", type=int, default=30)
-    runs = measured(parser.parse_args().runs)
+    runs = measure(parser.parse_args().runs)
     print(f"{'to':<8} {'median':>9} {'p99':>9} {'most':>9}   of {len(runs)} runs; the aim is {AIM_MS} ms")
     for name, place in (("abort", 0), ("undo", 1)):
         values = [one[place] for one in runs]

@@ -1,7 +1,7 @@
-"""A history of 1,000,000 verdicts in SQLite: what a gate's question, a trend and a list cost. Asserts nothing.
+"""Measure the queries of the gate, a trend and a list over 1,000,000 verdicts in SQLite.
 
-``python bench/history_million.py [RESULTS] [FOLDER]`` fills FOLDER (a temporary one, by default) with so many results of 20
-scenarios, one run and one objective each, in invocations of 20, straight into the tables; then it asks.
+``python bench/history_million.py [RESULTS] [FOLDER]`` writes the results of 20 scenarios directly into the tables, with one run
+and one objective each. FOLDER is temporary by default.
 """
 
 from __future__ import annotations
@@ -70,8 +70,8 @@ def _invocation(connection: sqlite3.Connection, number: int, chance: random.Rand
         connection.execute(f"INSERT INTO objectives VALUES ({','.join('?' * len(row))})", row)
 
 
-def measured(name: str, ask: Callable[[], object], *, times: int = 20) -> None:
-    """How long one question takes: the first time, and after that."""
+def measure(name: str, ask: Callable[[], object], *, times: int = 20) -> None:
+    """Time one query, on its first call and on later calls."""
     took = []
     for _ in range(times):
         start = time.perf_counter()
@@ -81,8 +81,8 @@ def measured(name: str, ask: Callable[[], object], *, times: int = 20) -> None:
     print(f"{name:<58} {size:>7} {took[0]:>9.1f} {min(took):>7.1f} {statistics.median(took):>9.1f}")
 
 
-def questions(newest: int) -> dict[str, ResultQuery]:
-    """What a gate and a trend ask of results."""
+def queries(newest: int) -> dict[str, ResultQuery]:
+    """Return the queries that the gate and a trend make."""
     names = tuple(SCENARIOS)
     week_ago = START + newest * 600 * SECOND - 7 * 86400 * SECOND
     return {
@@ -105,14 +105,13 @@ def questions(newest: int) -> dict[str, ResultQuery]:
     }
 
 
-def ask_everything(history: History, newest: int) -> None:
-    """Ask each question a few times."""
+def measure_all_queries(history: History, newest: int) -> None:
     print(f"{'question':<58} {'answers':>7} {'first ms':>9} {'min ms':>7} {'median ms':>9}")
-    for name, ask in questions(newest).items():
-        measured(name, partial(history.results, ask))
-    measured("known scenarios", history.known)
+    for name, ask in queries(newest).items():
+        measure(name, partial(history.results, ask))
+    measure("known scenarios", history.known)
     week_ago = START + newest * 600 * SECOND - 7 * 86400 * SECOND
-    measured("invocations of the newest week", lambda: history.invocations(since=week_ago))
+    measure("invocations of the newest week", lambda: history.invocations(since=week_ago))
 
 
 def main(results: int = 1_000_000, folder: str = "") -> None:
@@ -124,7 +123,7 @@ def main(results: int = 1_000_000, folder: str = "") -> None:
         if new:
             fill(path, results)
         print(f"{results} results, {path.stat().st_size / 2**20:.0f} MB, filled in {time.perf_counter() - start:.0f} s")
-        ask_everything(history, results // len(SCENARIOS) - 1)
+        measure_all_queries(history, results // len(SCENARIOS) - 1)
         history.close()
 
 

@@ -1,7 +1,7 @@
-"""What repeats, nights and the gate see of a mesh that has cycles, with and without spread strikes: by simulation.
+"""Simulate what repeats, nightly runs and the gate detect in a cyclic system, with and without random injection offsets.
 
-Gives the tables in ``docs/accuracy.md`` about strikes; ``--write`` writes them there. Every mesh is made from a seed of its
-own, so they are the same wherever they are made. It takes about a minute.
+``--write`` updates the tables in ``docs/accuracy.md``. Every system is seeded, so the tables are the same on every machine. It
+takes about a minute.
 """
 
 from __future__ import annotations
@@ -53,28 +53,28 @@ RULES = Regression(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Mesh:
-    """A mesh with one cycle. ``offset``: where in it a run's baseline ends; up to 200 ms later in each run. All in seconds."""
+    """A system with one cycle, in seconds. A run's baseline ends at ``offset`` in the cycle, or up to 200 ms later."""
 
     cycle: float
     offset: float
     chance: random.Random
 
     def phases(self, window: int, seeds: Sequence[int]) -> Iterator[float]:
-        """Where in the cycle, from 0 to 1, runs with these seeds strike."""
+        """Return where in the cycle, from 0 to 1, runs with these seeds inject their fault."""
         for seed in seeds:
             moment = seeded_injection_offset(Duration(window * SECOND), seed=seed).ns / SECOND
             yield (self.offset + moment + 0.2 * self.chance.random()) % self.cycle / self.cycle
 
 
 def meshes(cycle: float, *, about: str, count: int) -> Iterator[tuple[Mesh, int]]:
-    """So many, each with the first seed of its runs."""
+    """Generate systems, each with the first seed of its runs."""
     for number in range(count):
         chance = random.Random(f"{about} {cycle} {number}")
         yield Mesh(cycle=cycle, offset=cycle * chance.random(), chance=chance), chance.randrange(10**6)
 
 
 def runs_needed(cycle: int, window: int, *, count: int = MESHES) -> dict[float, list[int]]:
-    """By the share of the cycle in which a strike fails: in each mesh, which run is the first to fail; sorted."""
+    """Return the sorted numbers of each system's first failing run, by the share of the cycle in which an injection fails."""
     found: dict[float, list[int]] = {share: [] for share in SHARES}
     for mesh, first in meshes(cycle, about="found", count=count):
         phases = list(mesh.phases(window, range(first, first + MOST)))
@@ -84,7 +84,7 @@ def runs_needed(cycle: int, window: int, *, count: int = MESHES) -> dict[float, 
 
 
 def blamed(plan: Repeats, share: float, cycle: int, window: int, *, count: int = MESHES) -> float:
-    """How often a repeat plan fails a mesh that fails at this share of its moments."""
+    """Return how often a repeat plan fails a system that fails at this share of injection offsets."""
     failed = 0
     for mesh, first in meshes(cycle, about="blamed", count=count):
         phases = mesh.phases(window, range(first, first + plan.up_to))
@@ -93,7 +93,7 @@ def blamed(plan: Repeats, share: float, cycle: int, window: int, *, count: int =
 
 
 @dataclass(frozen=True, kw_only=True)
-class Comparing:
+class Comparison:
     """The gate compares two builds of one mesh. ``earlier``: by how much the new one is ready sooner, in seconds."""
 
     name: str
@@ -102,14 +102,14 @@ class Comparing:
 
 
 COMPARISONS = (
-    Comparing(name="No `spread`", window=0),
-    Comparing(name="No `spread`, and the new build is ready 0.5 s sooner", window=0, earlier=0.5),
-    Comparing(name="`spread: 10s`", window=10),
-    Comparing(name="`spread: 10s`, and the new build is ready 0.5 s sooner", window=10, earlier=0.5),
+    Comparison(name="No `spread`", window=0),
+    Comparison(name="No `spread`, and the new build is ready 0.5 s sooner", window=0, earlier=0.5),
+    Comparison(name="`spread: 10s`", window=10),
+    Comparison(name="`spread: 10s`, and the new build is ready 0.5 s sooner", window=10, earlier=0.5),
 )
 
 
-def false_alarms(one: Comparing, cycle: int, *, count: int = MESHES) -> float:
+def false_alarms(one: Comparison, cycle: int, *, count: int = MESHES) -> float:
     """How often the new build is blamed, which is as good as the old one: 20 nights with one run against one with 5.
 
     A crash costs 8 s right after a renewal, and evenly less down to 3 s; the limit is 7 s.
@@ -126,19 +126,19 @@ def false_alarms(one: Comparing, cycle: int, *, count: int = MESHES) -> float:
 
 
 def sample(phases: Iterator[float]) -> ObjectiveSample:
-    """Times as rounds of 200 ms see them; those over the limit are failures."""
+    """Return times as measured with a scrape every 200 ms. Those over the limit are failures."""
     times = [8 - 5 * phase for phase in phases]
     spans = (TimeInterval(int(time / 0.2) * SECOND // 5, (int(time / 0.2) + 1) * SECOND // 5) for time in times if time <= 7)
     return ObjectiveSample(runs=len(times), failures=sum(time > 7 for time in times), times=tuple(spans))
 
 
-def written() -> str:
-    """What the page says."""
+def published_tables() -> str:
+    """Return the tables that the documentation shows now."""
     return part(PAGE.read_text(encoding="utf-8"), MAKER)
 
 
-def made() -> str:
-    """All tables, as they are today."""
+def render_tables() -> str:
+    """Compute the tables as Markdown."""
     return "\n".join([_OPENING, *_needed_table(), _REPEATS, *_repeat_table(), _GATE, *_gate_table()]) + "\n"
 
 
@@ -156,7 +156,7 @@ def _needed_table() -> Iterator[str]:
 
 
 def needed_cell(meshes: Sequence[Sequence[int]]) -> str:
-    """How many runs find it in 95 of 100 meshes of each kind; else in how many of 100 any number of runs up to 100 does not."""
+    """Format the runs that detect the defect in 95 % of systems, or else the share that 100 runs miss."""
     needed = sorted(numbers[ceil(0.95 * len(numbers)) - 1] for numbers in meshes)
     if needed[-1] <= MOST:
         return _between([str(runs) for runs in needed])
@@ -212,7 +212,7 @@ gate is configured for 2 % false alarms. It compares five new runs with twenty e
 
 if __name__ == "__main__":
     if sys.argv[1:] == ["--write"]:
-        tables = made()
+        tables = render_tables()
         PAGE.write_text(with_part(PAGE.read_text(encoding="utf-8"), MAKER, tables), encoding="utf-8")
     else:
-        sys.stdout.write(made())
+        sys.stdout.write(render_tables())

@@ -1,8 +1,8 @@
-"""What nights see of a defect that shows at some moments only, and what that costs: by simulation.
+"""Simulate how nightly runs detect a defect that appears only at some injection offsets.
 
-Gives a part of ``docs/accuracy.md``; ``--write`` writes it there, in two minutes. A leader's lease is renewed when 3 s of
-it are left; after a crash the mesh has no leader until the lease has ended and somebody looked. Each history is made from a
-seed of its own and judged by what judges real ones: the changes on a scenario's page, and the gate.
+``--write`` updates the tables in ``docs/accuracy.md``, in two minutes. A leader's lease is renewed when 3 s of it remain. After
+a crash, the system has no leader until the lease has expired and a member notices. Each seeded history is evaluated by the
+dashboard's real change detection and by the real gate.
 """
 
 from __future__ import annotations
@@ -50,9 +50,10 @@ POLICY = load_policy(
 
 @dataclass(frozen=True, kw_only=True)
 class Nights:
-    """``strikes``: so many a night, until one fails. ``spread``: over a window, or all right after the baseline.
+    """A nightly schedule. It has up to ``strikes`` runs per night, and stops at the first failure.
 
-    ``restarted``: each deployment begins the mesh's cycles anew, so that the baseline ends at nearly the same point of them.
+    ``spread`` injects at random offsets instead of right after the baseline. ``restarted`` means that each run deploys the
+    system, so that the baseline ends at nearly the same point of its cycles.
     """
 
     strikes: int
@@ -61,24 +62,24 @@ class Nights:
 
 
 def leaderless(lease: float, into: float, chance: random.Random) -> float:
-    """Seconds from a crash, so long after some renewal, until there is another leader."""
+    """Return the seconds from a crash until there is a new leader, given the time since a renewal."""
     return lease - into % (lease - 3) + chance.uniform(0, 0.9)
 
 
 def night(kind: Nights, number: int, lease: float, begun: float, chance: random.Random) -> list[PastRun]:
-    """The runs of a night, up to the first that fails."""
+    """Return the runs of one night, up to the first failure."""
     runs: list[PastRun] = []
     for repeat in range(kind.strikes):
         moment = seeded_injection_offset(Duration(WINDOW), seed=seed_of_night(number) + repeat).ns if kind.spread else None
         point = begun + chance.uniform(0, 0.4) if kind.restarted else chance.uniform(0, 100)
         took = leaderless(lease, point + (moment or 0) / SECOND, chance)
-        runs.append(ran(f"N{number}R{repeat}", repeat, took, moment))
+        runs.append(build_run(f"N{number}R{repeat}", repeat, took, moment))
         if took > LIMIT:
             break
     return runs
 
 
-def ran(name: str, number: int, took: float, moment: int | None) -> PastRun:
+def build_run(name: str, number: int, took: float, moment: int | None) -> PastRun:
     verdict: VerdictName = "fail" if took > LIMIT else "pass"
     lo = int(took * SECOND) // ROUND * ROUND
     timed = PastObjective(name="one-leader", verdict=verdict, sentence="", lo=lo, hi=lo + ROUND, limit=int(LIMIT * SECOND))
@@ -102,8 +103,8 @@ def ran(name: str, number: int, took: float, moment: int | None) -> PastRun:
     )
 
 
-def said(number: int, runs: Sequence[PastRun]) -> PastScenario:
-    """What a night said, of a build of its own."""
+def build_result(number: int, runs: Sequence[PastRun]) -> PastScenario:
+    """Return the result of one night, for a build of its own."""
     verdict: VerdictName = "fail" if any(run.verdict == "fail" for run in runs) else "pass"
     return PastScenario(
         invocation=f"I{number:05}",
@@ -124,16 +125,16 @@ def history(kind: Nights, seed: int, leases: Sequence[float]) -> list[PastScenar
     """One result a night, oldest first."""
     chance = random.Random(f"{kind} {seed}")
     first, begun = chance.randrange(1000, 9000), chance.uniform(0, 100)
-    return [said(first + place, night(kind, first + place, lease, begun, chance)) for place, lease in enumerate(leases)]
+    return [build_result(first + place, night(kind, first + place, lease, begun, chance)) for place, lease in enumerate(leases)]
 
 
-def told(results: Sequence[PastScenario]) -> bool:
-    """Whether the scenario's page says that it fails more often, or takes longer, than it did."""
+def change_detected(results: Sequence[PastScenario]) -> bool:
+    """Return whether the scenario's page reports more failures or slower recoveries."""
     return any(one.up for one in find_lasting_changes(runs_oldest_first(results[::-1])).shifts)
 
 
-def opened(results: Sequence[PastScenario]) -> bool:
-    """Whether the gate opens for the newest build."""
+def gate_opens(results: Sequence[PastScenario]) -> bool:
+    """Return whether the gate opens for the newest build."""
     assert POLICY is not None, "it was read without a problem"
     newest = results[-1]
     began = [
@@ -148,8 +149,8 @@ def opened(results: Sequence[PastScenario]) -> bool:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Seen:
-    """Shares of histories; ``lucky``: of the nights after the first one, with a gate that opened though nothing was mended."""
+class Detection:
+    """Shares of histories. ``lucky`` is the share of later nights on which the gate opened although nothing was fixed."""
 
     shut: float
     told: float
@@ -157,16 +158,16 @@ class Seen:
     minutes: float
 
 
-def seen(kind: Nights, *, histories: int = HISTORIES) -> Seen:
-    """The regression: a lease of 12 s in place of 8, so that one crash in four is too slow."""
+def detect_regression(kind: Nights, *, histories: int = HISTORIES) -> Detection:
+    """Simulate a lease of 12 s instead of 8 s, which makes one recovery in four too slow."""
     shut = found = lucky = 0
     for seed in range(histories):
         results = history(kind, seed, [8.0] * GOOD + [12.0] * BAD)
-        shut += not opened(results[: GOOD + 1])
-        found += told(results[: GOOD + SOON])
-        lucky += sum(opened(results[max(0, end - 12) : end]) for end in range(GOOD + 2, GOOD + BAD + 1))
+        shut += not gate_opens(results[: GOOD + 1])
+        found += change_detected(results[: GOOD + SOON])
+        lucky += sum(gate_opens(results[max(0, end - 12) : end]) for end in range(GOOD + 2, GOOD + BAD + 1))
     window = WINDOW / SECOND / 2 if kind.spread else 0
-    return Seen(
+    return Detection(
         shut=shut / histories,
         told=found / histories,
         lucky=lucky / histories / (BAD - 1),
@@ -175,19 +176,19 @@ def seen(kind: Nights, *, histories: int = HISTORIES) -> Seen:
 
 
 def false_alarms(kind: Nights, lease: float, *, histories: int = STEADY) -> int:
-    """On how many pages something is said to have changed, though the mesh was the same in every night."""
+    """Count the pages that report a change although the system never changed."""
     leases = [lease] * (GOOD + BAD)
     return sum(
         bool(find_lasting_changes(runs_oldest_first(history(kind, seed, leases)[::-1])).shifts) for seed in range(histories)
     )
 
 
-def nights_shut(kind: Nights, *, histories: int = HISTORIES) -> float:
-    """In how many nights the gate stays shut, at the mean, after what failed for a fortnight was mended."""
+def nights_blocked(kind: Nights, *, histories: int = HISTORIES) -> float:
+    """Return the mean number of nights for which the gate stays closed after a two-week-old failure is fixed."""
     shut = 0
     for seed in range(histories):
         results = history(kind, seed, [12.0] * BAD + [8.0] * BAD)
-        shut += sum(not opened(results[max(0, end - 12) : end]) for end in range(BAD + 1, 2 * BAD + 1))
+        shut += sum(not gate_opens(results[max(0, end - 12) : end]) for end in range(BAD + 1, 2 * BAD + 1))
     return shut / histories
 
 
@@ -198,13 +199,13 @@ def percent(share: float) -> str:
 KINDS = [(False, 1), (False, 3), (True, 1), (True, 3), (True, 5), (True, 10)]
 
 
-def written() -> str:
-    """What the page says."""
+def published_tables() -> str:
+    """Return the tables that the documentation shows now."""
     return part(PAGE.read_text(encoding="utf-8"), MAKER)
 
 
-def made() -> str:
-    """All tables, as they are today."""
+def render_tables() -> str:
+    """Compute the tables as Markdown."""
     lines = [_OPENING, _HEAD]
     for restarted, what in ((True, "deployed by each run"), (False, "already running")):
         lines += [_row(Nights(strikes=strikes, spread=spread, restarted=restarted), what) for spread, strikes in KINDS]
@@ -213,12 +214,12 @@ def made() -> str:
         wrong = [false_alarms(Nights(strikes=5, spread=True, restarted=how), lease) for how in (True, False)]
         lines.append(f"| {often} | {100 * max(wrong) / STEADY:.1f} % |")
     lines += [_MENDED, "| Runs per night | Average nights until the gate opens |", "|---|---|"]
-    lines += [f"| {strikes} | {nights_shut(Nights(strikes=strikes, spread=True)) + 1:.1f} |" for strikes in (3, 5, 10)]
+    lines += [f"| {strikes} | {nights_blocked(Nights(strikes=strikes, spread=True)) + 1:.1f} |" for strikes in (3, 5, 10)]
     return "\n".join(lines) + "\n"
 
 
 def _row(kind: Nights, what: str) -> str:
-    one = seen(kind)
+    one = detect_regression(kind)
     shares = " | ".join(percent(share) for share in (one.shut, one.told, one.lucky))
     return f"| {what} | {kind.strikes} | {'10 s' if kind.spread else '–'} | {shares} | {one.minutes:.1f} |"
 
@@ -250,7 +251,7 @@ four is still present, that many runs pass in only {percent(0.75**REQUIRED_PASSE
 
 if __name__ == "__main__":
     if sys.argv[1:] == ["--write"]:
-        tables = made()
+        tables = render_tables()
         PAGE.write_text(with_part(PAGE.read_text(encoding="utf-8"), MAKER, tables), encoding="utf-8")
     else:
-        sys.stdout.write(made())
+        sys.stdout.write(render_tables())

@@ -1,12 +1,10 @@
-"""One answer of 2,000,000 samples, from a server on loopback to a convergence interval: time and peak memory of a process.
+"""Measure the time and peak memory from a Prometheus response of 2,000,000 samples to a convergence interval.
 
-The answer is made, and served by this process; each way through it is a process of its own. Ours: ``Exchange`` and
-``PrometheusApi`` (read), ``Assembler`` and ``Recorder`` (rounds), the indicator's points and ``estimate`` (judge). ``slices``
-hands the samples to the assembler ten rounds at a time, as a run that polls does; ``whole`` all at once, as catching up after a
-silent server does, and is stopped after a while. Beside them the bare JSON, the ``floor`` of only receiving and decoding, and
-``prometheus-api-client`` with pandas from a throwaway venv: it judges nothing, so a few lines look for the outage. Imports are
-not counted as time, but as memory. The aim is 1 s and 300 MB. Asserts nothing. ``--python PATH`` names an interpreter that has
-the client; nothing is installed then.
+This process serves the response on loopback, and each method runs in a process of its own. ``slices`` processes ten scrapes at
+a time, as a polling run does. ``whole`` processes all at once, as after a server outage, and has a time limit. For comparison,
+the script also measures the standard library's JSON decoder, the ``floor`` of only receiving and decoding, and
+``prometheus-api-client`` with pandas in a temporary virtual environment. Imports count as memory but not as time. The target is
+1 s and 300 MB. ``--python PATH`` names an interpreter that already has the client.
 """
 
 from __future__ import annotations
@@ -38,21 +36,21 @@ THEIRS: Final = """
 import sys, time
 from prometheus_api_client import MetricRangeDataFrame, PrometheusConnect
 sys.path.insert(0, sys.argv[1])
-from large_prometheus_response import begun, peak, said
-start = begun()
+from large_prometheus_response import peak_memory_mb, read_clocks, report_stage
+start = read_clocks()
 answer = PrometheusConnect(url=sys.argv[2]).custom_query(query='{job="mesh"}[3h]')
-said("read", start)
+report_stage("read", start)
 frame = MetricRangeDataFrame(answer)
-said("frame", start)
+report_stage("frame", start)
 leads = frame[frame["__name__"] == "is_leader"]["value"]
 bad = leads.groupby(leads.index.floor("1s")).sum() != 1
 found = bad[bad].index
-said("judge", start, f"bad for {(found[-1] - found[0]).total_seconds() + 1:.1f} s")
+report_stage("judge", start, f"bad for {(found[-1] - found[0]).total_seconds() + 1:.1f} s")
 """
 
 
-def peak() -> float:
-    """MB. ``ru_maxrss`` is inherited from whoever started the process, so Linux's own count goes first."""
+def peak_memory_mb() -> float:
+    """Prefer the count in ``/proc``, because ``ru_maxrss`` is inherited from the parent process."""
     try:
         status = Path("/proc/self/status").read_text(encoding="ascii")
         return int(status.split("VmHWM:")[1].split()[0]) / 1000
@@ -60,19 +58,19 @@ def peak() -> float:
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1000
 
 
-def begun() -> tuple[float, float]:
-    """Now, by the wall and by the processor: on a machine that others use as well, only the second says what it costs."""
+def read_clocks() -> tuple[float, float]:
+    """Return the wall time and the CPU time. On a shared machine, only the CPU time shows the cost."""
     return time.perf_counter(), time.process_time()
 
 
-def said(stage: str, start: tuple[float, float], result: str = "") -> None:
-    """One line for the parent: where the process is."""
-    wall, busy = (now - then for now, then in zip(begun(), start, strict=True))
-    print(json.dumps([stage, busy, wall, peak(), result]), flush=True)
+def report_stage(stage: str, start: tuple[float, float], result: str = "") -> None:
+    """Print one line of progress for the parent process."""
+    wall, busy = (now - then for now, then in zip(read_clocks(), start, strict=True))
+    print(json.dumps([stage, busy, wall, peak_memory_mb(), result]), flush=True)
 
 
-def made(series: int, samples: int) -> bytes:
-    """A matrix as Prometheus writes it: a scrape a second, a leader that is missing for 30 of them in the middle."""
+def build_matrix(series: int, samples: int) -> bytes:
+    """Build a Prometheus matrix with one scrape per second, in which the leader is missing for 30 s."""
     names = ["up", "is_leader", "scrape_duration_seconds"]
     names += [f"load_{number}" for number in range(series // MEMBERS - len(names))]
     out = []
@@ -91,8 +89,8 @@ def made(series: int, samples: int) -> bytes:
     return body.encode()
 
 
-async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
-    """From the question to the interval, in this process."""
+async def run_meshkit_chaos(url: str, samples: int, *, sliced: bool, limit: float) -> None:
+    """Go from the query to the recovery interval in this process."""
     from meshkit_chaos.cli import reduce_gc_frequency  # noqa: PLC0415  # what is imported counts as memory: only where it is used
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415
     from meshkit_chaos.judge.indicator_series import series_of, to_readings  # noqa: PLC0415
@@ -112,13 +110,13 @@ async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
     access = ServerAccess(url=url, timeout=Duration(60 * S))
     door = open_server_client(access, secrets=SourceSecrets(folder=folder), folder=folder, variables={})
     begin, end = BEGIN * S, (BEGIN + samples) * S
-    start = begun()
+    start = read_clocks()
     async with door.client:
         api = PrometheusApi(ServerSession(door, SystemClock()), flavour="prometheus")
         fetched = await api.raw('{job="mesh"}', SourceWindow(start=begin, end=end))
     if isinstance(fetched, RequestFailure):
         raise SystemExit(fetched.cause)
-    said("read", start)
+    report_stage("read", start)
 
     def parts(series: Sequence[RawSeries]) -> Iterator[tuple[int, list[RawSeries]]]:
         if not sliced:
@@ -137,9 +135,9 @@ async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
             recorder.add_timed(round_, timed)
             given += 1
             if time.perf_counter() - start[0] > limit:
-                said("rounds", start, f"stopped after {given:,} of {samples:,} rounds")
+                report_stage("rounds", start, f"stopped after {given:,} of {samples:,} rounds")
                 return
-    said("rounds", start)
+    report_stage("rounds", start)
     del fetched, assembler
     record = Record(entries=(), samples=recorder.samples())
     indicator = Indicator(name="one-leader", query="sum(is_leader)", band=Band.parse("== 1"))
@@ -157,21 +155,20 @@ async def ours(url: str, samples: int, *, sliced: bool, limit: float) -> None:
     )
     answer = estimate_recovery(to_readings(series_of(record, indicator), indicator.band), question)
     found = getattr(answer, "measurement", None)
-    said("judge", start, f"[{found.lo / S:.2f} s, {found.hi / S:.2f} s]" if found and found.hi else str(answer))
+    report_stage("judge", start, f"[{found.lo / S:.2f} s, {found.hi / S:.2f} s]" if found and found.hi else str(answer))
 
 
-def plain(url: str) -> None:
-    """The bare answer, as the standard library reads it."""
+def run_standard_json(url: str) -> None:
     from urllib.request import urlopen  # noqa: PLC0415
 
-    start = begun()
+    start = read_clocks()
     with urlopen(f"{url}/api/v1/query") as answer:
         json.loads(answer.read())
-    said("read", start)
+    report_stage("read", start)
 
 
-def floor(url: str) -> None:
-    """Only the answer's numbers, by the fastest decoder that we have: nothing is checked, and nothing is kept."""
+def run_decoder_only(url: str) -> None:
+    """Only decode the response's numbers, with the fastest available decoder."""
     from urllib.request import urlopen  # noqa: PLC0415
 
     import msgspec  # noqa: PLC0415
@@ -179,15 +176,15 @@ def floor(url: str) -> None:
     series = msgspec.defstruct("Series", [("values", msgspec.Raw)])
     data = msgspec.defstruct("Data", [("result", GenericAlias(list, series))])
     envelope: Any = msgspec.defstruct("Envelope", [("data", data)])
-    start = begun()
+    start = read_clocks()
     with urlopen(f"{url}/api/v1/query") as answer:
         for one in msgspec.json.decode(answer.read(), type=envelope).data.result:
             msgspec.json.decode(b"[%b]" % bytes(one.values).translate(None, b'[]"'), type=list[float])
-    said("read", start)
+    report_stage("read", start)
 
 
 def client_python(folder: Path, given: str) -> tuple[str, str]:
-    """An interpreter with the client, or why there is none."""
+    """Return an interpreter that has the client, or the reason why there is none."""
     if given:
         return given, ""
     python = folder / "venv" / "bin" / "python"
@@ -198,8 +195,8 @@ def client_python(folder: Path, given: str) -> tuple[str, str]:
     return str(python), ""
 
 
-async def way(name: str, command: Sequence[str]) -> float:
-    """Run one way, print its stages, give its seconds of computing (0 where it did not end)."""
+async def run_method(name: str, command: Sequence[str]) -> float:
+    """Run one method, print its stages, and return its CPU seconds, or 0 if it did not finish."""
     child = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
     output, _ = await child.communicate()
     stages = [json.loads(line) for line in output.decode().splitlines()]
@@ -213,11 +210,11 @@ async def way(name: str, command: Sequence[str]) -> float:
     return stages[-1][1] if whole else 0.0
 
 
-async def table(series: int, samples: int, *, limit: float, python: str) -> None:
-    """Serve the answer, and send each way through it."""
+async def print_table(series: int, samples: int, *, limit: float, python: str) -> None:
+    """Serve the response, and measure each method."""
     from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback  # noqa: PLC0415
 
-    body = made(series, samples)
+    body = build_matrix(series, samples)
     print(f"{series:,} series × {samples:,} samples, {len(body) / 1e6:.0f} MB; aim: {AIM_S:g} s, {AIM_MB} MB")
     print(f"{'way':<14} {'stage':<8} {'CPU s':>7} {'so far':>7} {'wall s':>7} {'peak MB':>8}")
 
@@ -230,9 +227,9 @@ async def table(series: int, samples: int, *, limit: float, python: str) -> None
         async with serve_on_loopback(handle) as url:
             took: dict[str, float] = {}
             for title in ("json", "floor", "slices", "whole"):
-                took[title] = await way(title, [*here, "--way", title, "--url", url])
+                took[title] = await run_method(title, [*here, "--way", title, "--url", url])
             if theirs:
-                took["client"] = await way("api-client", [theirs, "-c", THEIRS, str(Path(__file__).parent), url])
+                took["client"] = await run_method("api-client", [theirs, "-c", THEIRS, str(Path(__file__).parent), url])
     print(why or f"slices / client: {took['slices'] / took['client']:.2f}" if took.get("client") or why else "no ratio")
 
 
@@ -246,11 +243,11 @@ def main() -> None:
     parser.add_argument("--url", default="", help=argparse.SUPPRESS)
     given = parser.parse_args()
     ways: dict[str, Callable[[], object]] = {
-        "": lambda: asyncio.run(table(given.series, given.samples, limit=given.limit, python=given.python)),
-        "json": lambda: plain(given.url),
-        "floor": lambda: floor(given.url),
-        "slices": lambda: asyncio.run(ours(given.url, given.samples, sliced=True, limit=given.limit)),
-        "whole": lambda: asyncio.run(ours(given.url, given.samples, sliced=False, limit=given.limit)),
+        "": lambda: asyncio.run(print_table(given.series, given.samples, limit=given.limit, python=given.python)),
+        "json": lambda: run_standard_json(given.url),
+        "floor": lambda: run_decoder_only(given.url),
+        "slices": lambda: asyncio.run(run_meshkit_chaos(given.url, given.samples, sliced=True, limit=given.limit)),
+        "whole": lambda: asyncio.run(run_meshkit_chaos(given.url, given.samples, sliced=False, limit=given.limit)),
     }
     ways[given.way]()
 

@@ -1,4 +1,4 @@
-"""CPU time of lint for a file of many scenarios, beside what the YAML library alone takes. Asserts nothing."""
+"""Measure the CPU time of lint for a file with many scenarios, compared with the YAML library alone."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scen
 DEMO = files("meshkit_chaos") / "demo"
 
 
-def document(count: int) -> bytes:
-    """The demo's document with its smallest scenario as often as asked for."""
+def scenario_file(count: int) -> bytes:
+    """Return the demo's scenario file, with its smallest scenario repeated."""
     text = (DEMO / "chaos-scenarios.yaml").read_text(encoding="utf-8")
     head, _, scenarios = text.partition("scenarios:\n")
     small = next(text for text in scenarios.split("  - id: ") if text.startswith("majority-killed"))
@@ -28,7 +28,7 @@ def main() -> None:
     environment = load_environment((DEMO / "etcd-lab.yaml").read_bytes(), path="etcd-lab.yaml").value
     print(f"{'scenarios':>9} {'kB':>7} {'lint s':>8} {'ms each':>8} {'yaml s':>8} {'x yaml':>7}  problems")
     for count in (100, 1_000, 5_000):
-        data = document(count)
+        data = scenario_file(count)
         start = time.process_time()
         yaml.load(data, Loader=yaml.CSafeLoader)
         plain = time.process_time() - start

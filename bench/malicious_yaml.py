@@ -1,6 +1,6 @@
-"""CPU time and memory that documents made to hurt take before they are refused. Asserts nothing.
+"""Measure the CPU time and memory that it takes to reject malicious YAML files.
 
-Memory is the peak of the process so far, interpreter included.
+Memory is the peak of the process so far, including the interpreter.
 """
 
 from __future__ import annotations

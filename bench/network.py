@@ -1,7 +1,7 @@
-"""The network lab: what is asked of a link against what is measured on it, and what the switch itself costs.
+"""Compare the requested impairment of a link with the measured one, and measure the overhead of the switch.
 
-Takes the kernel it runs on; gives a table. It asserts nothing. Each packet carries the instant at which it was sent, and both
-ends are sockets of this process inside the members' namespaces, so that one clock measures. The machine's load shows in them.
+Each packet carries its send time. Both ends are sockets of this process inside the members' namespaces, so one clock measures
+both. The results depend on the machine's load.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ HEADERS: Final = 28  # of IPv4 and UDP
 
 @asynccontextmanager
 async def running(network: NetworkSettings) -> AsyncIterator[IsolatedNetwork]:
-    """A lab of two places, for a while."""
+    """Provide a network with two members for the duration of the context."""
     with tempfile.TemporaryDirectory() as folder:
         lab = IsolatedNetwork(Path(folder), assign_addresses(folder, LINK))
         process, _ = await lab.start(network, variables={})
@@ -51,19 +51,18 @@ def shaped(**policy: Any) -> Shape:
 
 
 @dataclass(frozen=True, slots=True)
-class Heard:
-    """``late``: seconds of each packet, in the order of arrival; ``lasted``: from the first arrival to the last."""
+class Arrivals:
+    """``late`` holds each packet's delay in seconds, in order of arrival. ``lasted`` is from the first arrival to the last."""
 
     late: list[float]
     lasted: float
 
-    def at(self, share: float) -> float:
-        """A percentile in milliseconds."""
+    def percentile_ms(self, share: float) -> float:
         return sorted(self.late)[min(len(self.late) - 1, int(share * len(self.late)))] * 1000
 
 
-async def heard(lab: IsolatedNetwork, count: int, *, every_s: float, size: int = 100) -> Heard:
-    """Send so many datagrams at equal distances and listen until nothing comes any more."""
+async def send_and_receive(lab: IsolatedNetwork, count: int, *, every_s: float, size: int = 100) -> Arrivals:
+    """Send datagrams at equal intervals, and receive until no more arrive."""
     sender, receiver = await lab.open_socket("a", "udp"), await lab.open_socket("b", "udp")
     receiver.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, BUFFER)
     to = lab.addresses["b"], PORT
@@ -93,7 +92,7 @@ async def heard(lab: IsolatedNetwork, count: int, *, every_s: float, size: int =
     loop.remove_reader(receiver)
     sender.close()
     receiver.close()
-    return Heard(late, (instants[-1] - instants[0]) / 1e9 if instants else 0.0)
+    return Arrivals(late, (instants[-1] - instants[0]) / 1e9 if instants else 0.0)
 
 
 def interval(hits: int, of: int) -> tuple[float, float]:
@@ -106,28 +105,28 @@ def interval(hits: int, of: int) -> tuple[float, float]:
 
 async def accuracy(lab: IsolatedNetwork) -> AsyncIterator[str]:
     yield f"{'asked for':<28}{'measured':<46}within"
-    plain = await heard(lab, 1000, every_s=0.001)
+    plain = await send_and_receive(lab, 1000, every_s=0.001)
     yield f"{'nothing':<28}{f'{plain.at(0.5):.3f} ms p50, {plain.at(0.99):.3f} ms p99, {len(plain.late)} of 1000':<46}-"
     for ms in (1, 5, 20, 100, 500):
         await lab.change(shaped(delay=Duration(ms * 10**6)))
-        found = await heard(lab, 500, every_s=0.002)
+        found = await send_and_receive(lab, 500, every_s=0.002)
         ok = abs(found.at(0.5) - ms) <= max(1, 0.05 * ms)
         yield _row(f"delay {ms} ms", f"{found.at(0.5):.3f} ms p50, {found.at(0.99):.3f} ms p99", "1 ms or 5 %", ok)
     for share in (0.01, 0.1, 0.5):
         await lab.change(shaped(loss=Ratio(share), seed=1))
-        lost = 3000 - len((await heard(lab, 3000, every_s=0.0003)).late)
+        lost = 3000 - len((await send_and_receive(lab, 3000, every_s=0.0003)).late)
         low, high = interval(lost, 3000)
         yield _row(
             f"loss {share:.0%}", f"{lost / 3000:.2%} of 3000 ({low:.2%} to {high:.2%})", "99.9 % interval", low <= share <= high
         )
     await lab.change(shaped(cut=True))
-    through = len((await heard(lab, 2000, every_s=0.0003)).late)
+    through = len((await send_and_receive(lab, 2000, every_s=0.0003)).late)
     yield _row("cut", f"{through} of 2000 packets", "none", through == 0)
     for rate in (1_000_000, 10_000_000, 50_000_000):
         await lab.change(shaped(rate=rate))
         size = 1200
         count = max(200, rate * 2 // ((size + HEADERS) * 8))
-        found = await heard(lab, count, every_s=(size + HEADERS) * 8 / rate * 0.8, size=size)
+        found = await send_and_receive(lab, count, every_s=(size + HEADERS) * 8 / rate * 0.8, size=size)
         measured = (len(found.late) - 1) * (size + HEADERS) * 8 / found.lasted
         yield _row(f"rate {rate / 1e6:g} Mbit/s", f"{measured / 1e6:.3f} Mbit/s", "5 %", abs(measured / rate - 1) <= 0.05)
     await lab.change(Unshape(member="a", layer="x"))
@@ -137,8 +136,8 @@ def _row(asked: str, measured: str, within: str, ok: bool) -> str:
     return f"{asked:<28}{measured:<46}{within:<18}{'yes' if ok else 'NO'}"
 
 
-async def instants(lab: IsolatedNetwork, times: int) -> str:
-    """How long it takes to shape and to lift."""
+async def shaping_delays(lab: IsolatedNetwork, times: int) -> str:
+    """Measure how long it takes to apply and to remove an impairment."""
     spans = []
     for _ in range(times):
         for call in (shaped(cut=True), Unshape(member="a", layer="x")):
@@ -162,7 +161,7 @@ async def throughput(lab: IsolatedNetwork, seconds: float) -> float:
         one.setblocking(True)
     end = time.perf_counter() + seconds
 
-    def pour() -> None:
+    def send_stream() -> None:
         data = bytes(1 << 20)
         while time.perf_counter() < end:
             sender.send(data)
@@ -174,7 +173,7 @@ async def throughput(lab: IsolatedNetwork, seconds: float) -> float:
             count += got
         return count * 8 / (time.perf_counter() - start) / 1e9
 
-    _, gbit = await asyncio.gather(asyncio.to_thread(pour), asyncio.to_thread(drain))
+    _, gbit = await asyncio.gather(asyncio.to_thread(send_stream), asyncio.to_thread(drain))
     receiver.close()
     listener.close()
     return gbit
@@ -218,7 +217,7 @@ async def report(backend: str, *, seconds: float, say: Callable[[str], None]) ->
     async with running(NetworkSettings(backend=backend)) as lab:  # type: ignore[arg-type]  # of three
         async for line in accuracy(lab):
             say(line)
-        say(await instants(lab, 500))
+        say(await shaping_delays(lab, 500))
         say(await round_trips(lab, 3000))
     for mtu in (1500, 9000, 65_521):
         async with running(NetworkSettings(mtu=mtu, backend=backend)) as lab:  # type: ignore[arg-type]  # as above

@@ -1,8 +1,8 @@
-"""A storm of pipelines: so many at once report failures of five causes into a real PostgreSQL, and all of them send.
+"""Measure many concurrent pipelines that report failures with five causes into a real PostgreSQL, and send notifications.
 
-``python bench/notify.py [--pipelines 1000] [--processes 4] [--threads 12] [--sqlite] [--bucket]``. Each pipeline is the whole
-of ``notify send`` in a thread, with its own connection. PostgreSQL (apt: postgresql) syncs to disk. With ``--bucket`` each has
-1 MB of evidence, which goes to SeaweedFS. The tracker and the chat are the fakes of the tests. Asserts only that all came.
+``python bench/notify.py [--pipelines 1000] [--processes 4] [--threads 12] [--sqlite] [--bucket]``. Each pipeline runs ``notify
+send`` in a thread, with its own connection. PostgreSQL (Debian's postgresql) syncs to disk. With ``--bucket``, each pipeline
+stores 1 MB of evidence in SeaweedFS. The tracker and the chat are the tests' fakes. The script fails if a message is lost.
 """
 
 from __future__ import annotations
@@ -52,17 +52,17 @@ def main() -> None:
         (folder / "routes.yaml").write_text(routes, encoding="utf-8")
         where = ("SQLite" if options.sqlite else "PostgreSQL") + (" and a bucket" if options.bucket else "")
         print(f"{len(outs)} pipelines of {len(CAUSES)} causes, {options.processes * options.threads} at a time, {where}")
-        before = processor_seconds()
-        with watched() as course:
+        before = cpu_seconds()
+        with sample_cpu() as course:
             storm = run_pipelines(
                 location, folder, outs, processes=options.processes, threads=options.threads, artifacts=artifacts
             )
-        tell(storm, processor_seconds() - before, course)
+        print_results(storm, cpu_seconds() - before, course)
         print(f"tickets, messages        {len(tracker.issues)}, {len(chat.messages)}")
 
 
-def processor_seconds() -> Counter[str]:
-    """Of the pipelines, which have ended, and of each server with all its processes."""
+def cpu_seconds() -> Counter[str]:
+    """Return the CPU time of the finished pipelines, and of each server with all its processes."""
     spent = Counter(pipelines=os.times().children_user + os.times().children_system)
     children: dict[int, list[tuple[int, str, int]]] = {}
     for process in Path("/proc").glob("[0-9]*"):
@@ -79,13 +79,13 @@ def processor_seconds() -> Counter[str]:
 
 
 @contextlib.contextmanager
-def watched() -> Iterator[dict[float, float]]:
-    """The processor seconds of all processes by the seconds since now, twice a second."""
-    begun, over, course = time.monotonic(), threading.Event(), {0.0: processor_seconds().total()}
+def sample_cpu() -> Iterator[dict[float, float]]:
+    """Record the CPU seconds of all processes twice a second."""
+    begun, over, course = time.monotonic(), threading.Event(), {0.0: cpu_seconds().total()}
 
     def watch() -> None:
         while not over.wait(0.5):
-            course[time.monotonic() - begun] = processor_seconds().total()
+            course[time.monotonic() - begun] = cpu_seconds().total()
 
     watcher = threading.Thread(target=watch)
     watcher.start()
@@ -96,7 +96,7 @@ def watched() -> Iterator[dict[float, float]]:
         watcher.join()
 
 
-def tell(storm: LoadResult, processor: Counter[str], course: dict[float, float]) -> None:
+def print_results(storm: LoadResult, processor: Counter[str], course: dict[float, float]) -> None:
     count, fifth = len(storm.ends), max(len(storm.ends) // 5, 1)
     marks = [0.0, *storm.ends[fifth - 1 :: fifth]]
     rates = ", ".join(f"{fifth / (end - begin):.1f}" for begin, end in itertools.pairwise(marks))

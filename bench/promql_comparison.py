@@ -1,6 +1,7 @@
-"""Our evaluator beside a real Prometheus on the same samples: time a query, and that both say the same. Asserts nothing.
+"""Time queries in the built-in evaluator and in a real Prometheus, on the same samples, and compare their results.
 
-Needs ``prometheus`` on PATH. ``python bench/promql_comparison.py [SERIES] [SAMPLES]``, by default 1,000 of 1,000.
+It needs ``prometheus`` on PATH. ``python bench/promql_comparison.py [SERIES] [SAMPLES]`` defaults to 1,000 series of 1,000
+samples.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ QUERIES = (
 )
 
 
-def made(series: int, samples: int, end: int) -> tuple[Series, ...]:
+def build_series(series: int, samples: int, end: int) -> tuple[Series, ...]:
     rng = Random(1)
     times = tuple(range(end - (samples - 1) * STEP, end + 1, STEP))
     out = []
@@ -62,7 +63,7 @@ def best(work: Callable[[], object], times: int = 5) -> float:
 def main() -> None:
     series, samples = (int(text) for text in (*sys.argv[1:], "1000", "1000")[:2])
     end = int(time.time()) // 60 * 60 * S  # noqa: TID251  # a server takes no samples of another day
-    data = made(series, samples, end)
+    data = build_series(series, samples, end)
     storage = Samples(series={"load": data})
     with tempfile.TemporaryDirectory() as folder, PrometheusServer(Path(folder)) as server:
         for start in range(0, samples, SLICE):  # slice by slice: a server takes nothing that is an hour older than its newest

@@ -1,6 +1,6 @@
-"""Invocations that are taken in one after the other while somebody looks: each like the newest of a history, a minute later.
+"""Import copies of a history's newest invocation, one minute apart, while the dashboard is measured.
 
-Takes a database that holds at least one. What was taken in can be taken out again: a history that is kept stays as it was.
+The database must hold at least one invocation. The imports can be undone, so that a kept history stays unchanged.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from meshkit_chaos.history.result_overview_queries import DatabaseOverview
 _MINUTE = 60 * 10**9
 
 
-class ManyIngests:
-    """Of all scenarios that the newest invocation had results of; three in a row are of one commit."""
+class RepeatedImports:
+    """Imports results for all scenarios of the newest invocation. Three imports in a row share a commit."""
 
     def __init__(self, database: Database) -> None:
         self._database, self._names = database, list[str]()
@@ -25,8 +25,7 @@ class ManyIngests:
         assert found is not None, "it was the newest one"
         self._invocation, self._results = found
 
-    def one(self) -> None:
-        """Take in one more."""
+    def import_one(self) -> None:
         self._names.append(f"02J{len(self._names):023d}")
         name, at = self._names[-1], self._invocation.at + len(self._names) * _MINUTE
         subject = {**self._invocation.subject, "commit": f"{len(self._names) // 3:040x}"}
@@ -40,7 +39,7 @@ class ManyIngests:
         return structs.replace(one, invocation=of.invocation, at=of.at, subject=of.subject, runs=runs)
 
     def undo(self) -> None:
-        """Take out whatever was taken in."""
+        """Remove everything that was imported."""
         with self._database.writing() as connection:
             for name in self._names:
                 index_locks_and_writes.delete_invocation(connection, name)

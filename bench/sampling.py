@@ -1,4 +1,4 @@
-"""How fast pages are parsed, and how many rounds a second are possible over loopback. Asserts nothing."""
+"""Measure how fast metrics pages are parsed, and how many scrapes per second are possible over loopback."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SECONDS = 2.0
 
 
 def page() -> bytes:
-    """As large as etcd's, with the two metrics that indicators read most."""
+    """Build a page as large as etcd's, with the two metrics that indicators read most."""
     lines = ["etcd_server_is_leader 1", "etcd_server_has_leader 1"]
     lines += [
         f'grpc_server_handled_total{{grpc_code="OK",grpc_method="M{number}",grpc_service="etcd",grpc_type="unary"}} {number}'
@@ -55,7 +55,7 @@ async def _serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, bod
 
 
 async def rounds(members: int, every_ms: int) -> tuple[int, int, float]:
-    """Rounds that came, ticks that were skipped, and a round's median length in ms."""
+    """Return the completed scrapes, the skipped ticks, and a scrape's median duration in ms."""
     body = page()
     server = await asyncio.start_server(lambda reader, writer: _serve(reader, writer, body), "127.0.0.1", 0)
     port = server.sockets[0].getsockname()[1]

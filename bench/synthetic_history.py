@@ -1,7 +1,7 @@
-"""Rows of a large history as an import would have left them: modules, scenarios, nights on three clusters, versions, commits.
+"""Generate the rows of a large history: modules, scenarios, nightly runs on three clusters, versions and commits.
 
-Takes how many runs are wanted; gives rows by table, night by night, so that a database can be filled without holding them all.
-Three scenarios in a hundred fail of late, some are flaky, some are marked as invalid, and now and then a result is lost.
+The rows are yielded by table, one night at a time, so that a database can be filled without holding them all. Three scenarios
+in a hundred have started to fail, some are flaky, some results are marked as invalid, and a few are lost.
 """
 
 from __future__ import annotations
@@ -38,8 +38,8 @@ TABLES: Final[dict[str, str]] = {
 Rows = dict[str, list[tuple[Any, ...]]]
 
 
-class ManyNights:
-    """``scenarios`` on every cluster each night, until there are ``runs`` of them."""
+class SyntheticHistory:
+    """Runs ``scenarios`` on every cluster each night, until there are ``runs`` runs."""
 
     def __init__(self, runs: int, *, scenarios: int = 250, seed: int = 1) -> None:
         self.names = tuple(_name(number) for number in range(scenarios))

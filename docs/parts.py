@@ -1,15 +1,15 @@
-"""Parts of a page that a program makes, between two marks. The rest of the page is written by hand and left alone."""
+"""Read and replace the generated part of a page, which lies between two markers."""
 
 from __future__ import annotations
 
 
 def part(page: str, maker: str) -> str:
-    """What ``maker``, such as ``bench/intermittent_failures.py``, made in this page."""
+    """Return the part of the page that the script ``maker``, such as ``bench/bias_table.py``, generated."""
     return _around(page, maker)[1].strip("\n") + "\n"
 
 
 def with_part(page: str, maker: str, made: str) -> str:
-    """The page with this in the place of what ``maker`` made before."""
+    """Return the page with the part that ``maker`` generated replaced by ``made``."""
     before, _, after = _around(page, maker)
     return f"{before}\n{made}\n{after}"
 

@@ -29,7 +29,7 @@ def test_documented_error_rates_are_within_their_bounds(rates: ModuleType, golde
     """Exchangeable histories keep the stated rate, drifting ones are marked as not guaranteed, and power is
     within two points.
     """
-    false_alarms, power = rates.written().split("**Power.**")
+    false_alarms, power = rates.published_tables().split("**Power.**")
     cells = [[cell.strip() for cell in line.split("|")[1:-1]] for line in false_alarms.splitlines() if line.startswith("|")]
     rows = [row for row in cells if row[3].endswith("%")]
     assert len(rows) >= 8
@@ -60,4 +60,4 @@ def test_small_simulation_confirms_the_error_rates(rates: ModuleType) -> None:
 @pytest.mark.timeout(600)
 def test_documented_tables_match_the_simulation(rates: ModuleType) -> None:
     """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
-    assert rates.written() == rates.made(), "run: python bench/gate_error_rates.py --write"
+    assert rates.published_tables() == rates.render_tables(), "run: python bench/gate_error_rates.py --write"

@@ -149,11 +149,11 @@ def test_regression_at_a_quarter_of_the_offsets_is_found(nights: ModuleType) -> 
     """With five injections a night, the first bad build is nearly always blocked, and the change is reported within five
     nights.
     """
-    found = nights.seen(nights.Nights(strikes=5, spread=True), histories=40)
+    found = nights.detect_regression(nights.Nights(strikes=5, spread=True), histories=40)
     assert found.shut >= 0.9
     assert found.told >= 0.95
     assert found.lucky <= 0.01
-    blind = nights.seen(nights.Nights(strikes=1, spread=False), histories=20)
+    blind = nights.detect_regression(nights.Nights(strikes=1, spread=False), histories=20)
     assert blind.shut <= 0.6
     assert blind.lucky >= 0.3
 
@@ -167,7 +167,7 @@ def test_unchanged_system_rarely_causes_a_false_alarm(nights: ModuleType) -> Non
 
 def test_documented_detection_rates_meet_their_targets(nights: ModuleType) -> None:
     """The documented detection rates reach their targets at the stated cost, and false alarms stay within 1 %."""
-    regression, alarms = nights.written().split("**False alarms.**")
+    regression, alarms = nights.published_tables().split("**False alarms.**")
     for mesh, strikes in (("deployed by each run", 5), ("already running", 10)):
         row = re.search(rf"\| {mesh} \| {strikes} \| 10 s \| (\d+) % \| (\d+) % \| (\d+) % \| ([\d.]+) \|", regression)
         assert row is not None
@@ -184,7 +184,7 @@ def test_documented_detection_rates_meet_their_targets(nights: ModuleType) -> No
 @pytest.mark.timeout(1200)
 def test_documented_tables_match_the_simulation(nights: ModuleType) -> None:
     """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
-    assert nights.written() == nights.made(), "run: python bench/intermittent_failures.py --write"
+    assert nights.published_tables() == nights.render_tables(), "run: python bench/intermittent_failures.py --write"
 
 
 @pytest.mark.parametrize(

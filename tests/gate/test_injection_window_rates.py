@@ -37,7 +37,7 @@ def parse_tables(written: str) -> list[list[list[str]]]:
 
 def test_documented_rates_support_the_claims(rates: ModuleType) -> None:
     """A fixed offset misses defects in any number of runs, but a window at least as long as the cycle finds them quickly."""
-    (same, ten, longer, thirty), repeats, gate = parse_tables(rates.written())
+    (same, ten, longer, thirty), repeats, gate = parse_tables(rates.published_tables())
     assert all(cell.startswith("missed in") for cell in same[2:])
     assert longer[2].startswith("missed in")
     for row in (ten, thirty):
@@ -73,4 +73,4 @@ def test_small_simulation_confirms_the_rates(rates: ModuleType) -> None:
 @pytest.mark.timeout(600)
 def test_documented_tables_match_the_simulation(rates: ModuleType) -> None:
     """The tables in the docs equal a fresh simulation of the current code with the same seeds."""
-    assert rates.written() == rates.made(), "run: python bench/injection_window_rates.py --write"
+    assert rates.published_tables() == rates.render_tables(), "run: python bench/injection_window_rates.py --write"

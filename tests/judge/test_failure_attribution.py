@@ -61,7 +61,7 @@ def test_a_harmless_fault_is_blamed_at_most_as_often_as_stated(study: ModuleType
 
 def test_documented_false_blame_rates_are_current(study: ModuleType) -> None:
     """The docs show a rate within the significance level for each plan, and their exact numbers match the current code."""
-    page = study.written()
+    page = study.published_tables()
     rows = re.findall(r"\| fail at (\d) of (\d) \| ([\d.]+) % \|", page)
     assert [(int(at), int(most)) for at, most, _ in rows] == [(plan.fail_at, plan.up_to) for plan in study.PLANS]
     assert max(float(worst) / 100 for *_, worst in rows) <= SIGNIFICANCE_LEVEL

@@ -40,4 +40,4 @@ def test_raw_samples_hold_the_truth(bias: ModuleType) -> None:
 
 def test_bias_table_in_docs_is_current(bias: ModuleType) -> None:
     """The table in the docs matches what the current code generates."""
-    assert bias.written() == bias.made(), "run: python bench/bias_table.py --write"
+    assert bias.published_tables() == bias.render_tables(), "run: python bench/bias_table.py --write"

@@ -14,7 +14,7 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.metric_collection.grafana_frames import REF_ID, UnusableResponse, parse_frames
+from meshkit_chaos.metric_collection.grafana_frames import NS_PER_MS, REF_ID, UnusableResponse, parse_frames
 from meshkit_chaos.metric_collection.metrics_server_interface import (
     DECODE_ERRORS,
     FetchResult,
@@ -27,7 +27,6 @@ from meshkit_chaos.metric_collection.metrics_server_requests import ServerSessio
 from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi, detect_range_boundaries
 from meshkit_chaos.scenario.metrics_server_settings import ExternalMetrics, GrafanaSettings
 
-_NS_PER_MS: Final = 10**6
 _MAX_DATA_POINTS: Final = 11_000
 
 
@@ -133,7 +132,7 @@ class GrafanaQuery:
         return await self._session.fetch_date("/api/health")
 
     async def raw(self, selector: str, window: SourceWindow) -> FetchResult | RequestFailure:
-        start, end = window.start // _NS_PER_MS, -(-window.end // _NS_PER_MS)
+        start, end = window.start // NS_PER_MS, -(-window.end // NS_PER_MS)
         expression = f"{selector}[{end - start}ms]"
         body = await self._session.request("POST", "/api/ds/query", document=self._build_request_body(expression, start, end))
         if isinstance(body, RequestFailure):
@@ -156,7 +155,7 @@ class GrafanaQuery:
             "instant": True,
             "range": False,
             "format": "time_series",
-            "intervalMs": max(1, self._external.every.ns // _NS_PER_MS),
+            "intervalMs": max(1, self._external.every.ns // NS_PER_MS),
             "maxDataPoints": _MAX_DATA_POINTS,
         }
         return {"queries": [query], "from": str(start_ms), "to": str(end_ms)}

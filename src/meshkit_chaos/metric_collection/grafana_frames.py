@@ -19,12 +19,12 @@ from msgspec import Struct
 from meshkit_chaos.metric_collection.metrics_server_interface import DECODE_ERRORS, FetchResult, RawSeries, SourceWindow
 
 REF_ID: Final = "A"
-_NS_PER_MS: Final = 10**6
+NS_PER_MS: Final = 10**6
 _MIN_SAMPLES: Final = 2
 _STEP: Final = re.compile(r"^Step:\s*(.+)$", re.MULTILINE)
 _EXPRESSION: Final = re.compile(r"^Expr:\s*(.*)$", re.MULTILINE)
 _DURATION_PART: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|us|µs|ns|h|m|s)")
-_NS_PER_UNIT: Final = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": _NS_PER_MS, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
+_NS_PER_UNIT: Final = {"ns": 1, "us": 10**3, "µs": 10**3, "ms": NS_PER_MS, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9}
 
 
 class UnusableResponse(Exception):
@@ -156,7 +156,7 @@ def _timestamp_ns(ms: float | None, nanos: int) -> int:
     """Combine a frame's milliseconds and extra nanoseconds. Raises UnusableResponse if the time is missing."""
     if ms is None:
         raise UnusableResponse("a frame has a sample without a time")
-    return round(ms) * _NS_PER_MS + nanos
+    return round(ms) * NS_PER_MS + nanos
 
 
 def _column_to_series(frame: _Frame, column: int, times: Sequence[int], window: SourceWindow) -> RawSeries:
@@ -200,7 +200,7 @@ def _reject_aligned_samples(executed: str, series: Sequence[RawSeries], window: 
         return
     # A range query begins at its start time, or at the preceding multiple of the step.
     for origin in (0, window.start, window.end):
-        if all((time - origin) // _NS_PER_MS % (step // _NS_PER_MS or 1) == 0 for time in times):
+        if all((time - origin) // NS_PER_MS % (step // NS_PER_MS or 1) == 0 for time in times):
             raise UnusableResponse(
                 f"it aligned the samples to steps of {step_match[1].strip() if step_match else ''}, so they are not the raw "
                 "samples"

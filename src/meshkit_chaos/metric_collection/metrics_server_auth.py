@@ -67,7 +67,7 @@ class SourceSecrets:
         try:
             return single_value(path.read_bytes())
         except (OSError, UnicodeDecodeError) as error:
-            raise CannotRun(f"{purpose}: the file {path} cannot be read: {_describe_error(error)}") from error
+            raise CannotRun(f"{purpose}: the file {path} cannot be read: {_describe_read_error(error)}") from error
 
     def redact(self, text: str) -> str:
         """Return the text with every known secret replaced by ``[secret]``."""
@@ -126,6 +126,6 @@ def _expand_url(url: str, variables: Mapping[str, str]) -> str:
     return filled
 
 
-def _describe_error(error: Exception) -> str:
+def _describe_read_error(error: Exception) -> str:
     """Return the operating system's message for an OSError, or else the exception's text."""
     return (error.strerror if isinstance(error, OSError) else "") or str(error)
