@@ -9,10 +9,13 @@ import sys
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 from team_repository import job_results
 from test_publish_leaked_secrets import find_files_with_secret, plant_leaked_secret
 
+from meshkit_chaos.campaign.invocation_event_log import read_invocation_log
 from meshkit_chaos.ci.job_variables import secret_files
+from meshkit_chaos.cli.app import run
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.project.settings import Cluster
 from meshkit_chaos.slo import Duration
@@ -88,6 +91,20 @@ def test_results_name_the_commit_that_is_checked_out(team, monkeypatch):
     monkeypatch.setenv("CI_COMMIT_SHA", "a" * 40)
     assert team.ci("run") == 0
     assert f"--subject=commit={team.git('rev-parse', 'HEAD')}" in team.result["steps"][0]["command"]
+
+
+def test_the_printed_command_repeats_the_run(team, monkeypatch):
+    """The job and the `run` command build the same request, including the permissions from variables."""
+    team.add_settings("control: true")
+    monkeypatch.setenv("MESHKIT_CHAOS_ALLOW_WRITES", "1")
+    monkeypatch.setenv("MESHKIT_CHAOS_ALLOW_CORDON", "1")
+    assert team.ci("run", "--shard=1/2", "--repeat=2") == 0, team.log
+    monkeypatch.delenv("MESHKIT_CHAOS_ALLOW_WRITES")
+    monkeypatch.delenv("MESHKIT_CHAOS_ALLOW_CORDON")
+    assert run([*team.result["steps"][0]["command"], "--out=chaos-results/again"]) == 0
+    again, job = (read_invocation_log(log.parent)[0] for log in sorted(Path("chaos-results").glob("*/invocation.jsonl")))
+    assert {"--allow-writes", "--allow-cordon"} <= set(job.options)
+    assert structs.replace(again, invocation=job.invocation, wall_ns=job.wall_ns, out=job.out) == job
 
 
 def test_a_reused_workspace_does_not_publish_an_earlier_pass(team, monkeypatch):

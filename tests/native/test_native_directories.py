@@ -11,7 +11,7 @@ import pytest
 
 from meshkit_chaos.ci.tested_binaries import _keep_copy
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.cli.gate import parse_subject
+from meshkit_chaos.cli.gate_options import parse_subject
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.native_binaries import directory_content

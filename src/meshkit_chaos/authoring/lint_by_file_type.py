@@ -41,6 +41,7 @@ from meshkit_chaos.scenario.model import ScenarioFile
 from meshkit_chaos.scenario.scenario_test_loader import load_tests
 from meshkit_chaos.scenario.yaml_file_loaders import lint_environment, load_environment, load_scenarios
 from meshkit_chaos.text_files import plain_utf8
+from meshkit_chaos.text_formatting import format_count
 from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 
 _ENVIRONMENT_KEYS: Final = frozenset({"members", "command", "ports", "joined", "roles"})
@@ -75,6 +76,14 @@ def lint_files(
         raise UsageError("none of the files is a meshkit-chaos file", hint="pass a scenario file or an environment file")
     problems = list(dict.fromkeys(_downgrade_cannot_run_errors(problems) if target else problems))
     return problems, sources
+
+
+def summarize_lint(problems: list[Problem], sources: dict[str, bytes]) -> int:
+    """Log the numbers of files, errors and warnings, and return the exit code."""
+    errors = sum(problem.severity == "error" for problem in problems)
+    counts = {"file": len(sources), "error": errors, "warning": len(problems) - errors}
+    logger.info(", ".join(format_count(count, noun) for noun, count in counts.items()))
+    return DocumentError.exit_code if errors else 0
 
 
 def _downgrade_cannot_run_errors(problems: list[Problem]) -> list[Problem]:

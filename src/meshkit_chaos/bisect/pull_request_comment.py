@@ -8,15 +8,24 @@ This module follows https://docs.github.com/rest/issues/comments and has not bee
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final, TypeVar
 
 import msgspec
 from msgspec import Struct
 
+from meshkit_chaos.bisect.build_comparison_text import format_comparison_markdown
+from meshkit_chaos.bisect.result_json_types import CompareResult
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply
+from meshkit_chaos.logs import add_redactor
+from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
+from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply, open_http_client
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 
 MARKER: Final = "<!-- meshkit-chaos compare -->"
 _PAGE_SIZE: Final = 15
@@ -110,3 +119,21 @@ class PullRequestClient:
             hint = "the token needs `pull-requests: write`; it is safe to retry"
             raise CannotRun(f"could not comment on the pull request: {response.why}", hint=hint)
         return response
+
+
+def post_on_pull_request(result: CompareResult, *, head: str, author: str) -> Iterator[tuple[str, str]]:
+    """Post a comparison on the GitHub pull request with the head commit ``head``, and yield each action and its URL.
+
+    Raises CannotRun if GITHUB_API_URL or GITHUB_REPOSITORY is not set.
+    """
+    api, repository = os.environ.get("GITHUB_API_URL"), os.environ.get("GITHUB_REPOSITORY")
+    if not api or not repository:
+        hint = "set them as a GitHub workflow does, for example to https://api.github.com and OWNER/NAME"
+        raise CannotRun("GITHUB_API_URL or GITHUB_REPOSITORY is missing or invalid", hint=hint)
+    secrets = SourceSecrets(folder=Path())
+    add_redactor(secrets.redact)
+    token = secrets.read(SecretRef(env="GITHUB_TOKEN"), purpose="the token for the pull request")
+    headers = {"Authorization": f"Bearer {token}", "Accept": "application/vnd.github+json"}
+    exchange = open_http_client(ServerReach(), secrets=secrets, folder=Path(), clock=SystemClock(), headers=headers)
+    pulls = PullRequestClient(exchange=exchange, repository=f"{api.rstrip('/')}/repos/{repository}", author=author)
+    return pulls.post_comment(format_comparison_markdown(result), head=head)

@@ -63,6 +63,10 @@ class BisectResult(Struct, frozen=True, kw_only=True, tag_field="document", tag=
     most_common_problem: str = ""
 
     @property
+    def exit_code(self) -> int:
+        return 0 if self.is_conclusive else 2
+
+    @property
     def is_conclusive(self) -> bool:
         """Whether the search reached a conclusion, rather than being unfinished or unable to reproduce the failure."""
         return self.outcome not in ("unfinished", "not-reproduced", "not-compared")
@@ -82,6 +86,10 @@ class CompareResult(Struct, frozen=True, kw_only=True, tag_field="document", tag
     sentence: str
     differences: tuple[BuildDifference, ...] = ()
     notes: tuple[str, ...] = ()
+
+    @property
+    def exit_code(self) -> int:
+        return {"pass": 0, "fail": 1, "inconclusive": 2}[self.verdict]
 
 
 def parse_result_file(data: bytes, *, path: str) -> BisectResult | CompareResult:

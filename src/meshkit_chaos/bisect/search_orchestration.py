@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
+from typing import Final
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
 from meshkit_chaos.bisect.commit_run_store import TrialStore
@@ -13,6 +14,7 @@ from meshkit_chaos.bisect.inputs_from_history import RecordedFailure
 from meshkit_chaos.bisect.result_json_types import BisectResult
 from meshkit_chaos.bisect.search_algorithm import SearchSettings
 from meshkit_chaos.bisect.search_loop import RESUME_HINT, Bisection
+from meshkit_chaos.bisect.search_report import format_bisect_text
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, open_commit_runner, this_machine
 from meshkit_chaos.bisect.untested_changes import describe_untested_changes
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
@@ -22,6 +24,7 @@ from meshkit_chaos.commit_builds.git_repository import MAX_COMMITS
 from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import compute_environment_class
+from meshkit_chaos.execution.run_request import ZERO_DURATION
 from meshkit_chaos.git import git_output
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import load_scenarios_and_environment
@@ -34,24 +37,26 @@ from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count, format_list
 
 RESULT, PAGE = "bisect.json", "bisect.html"
+DEFAULT_RUNS: Final = 1000
+DEFAULT_CERTAINTY: Final = 0.95
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BisectOptions:
     """The command-line options that control a bisect's search."""
 
-    name: str | None
-    good: str | None
-    bad: str | None
-    objective: str | None
-    limit: Duration | None
-    seed: int | None
-    moment: Duration | None
-    spread: Duration
-    certainty: float
-    runs: int
-    time_budget: Duration | None
-    share: str | None
+    name: str | None = None
+    good: str | None = None
+    bad: str | None = None
+    objective: str | None = None
+    limit: Duration | None = None
+    seed: int | None = None
+    moment: Duration | None = None
+    spread: Duration = ZERO_DURATION
+    certainty: float = DEFAULT_CERTAINTY
+    runs: int = DEFAULT_RUNS
+    time_budget: Duration | None = None
+    share: str | None = None
 
 
 def find_failed_night(
@@ -80,6 +85,18 @@ def find_failed_night(
         others = (f"{one.failed.scenario} at {one.failed.subject.get('commit', '?')[:10]}" for one in nights[1:])
         logger.info(f"also failing, but not part of this search: {format_list(others)}")
     return next(iter(nights), None)
+
+
+def describe_nothing_to_search(name: str | None, file: Path, *, new: bool) -> str:
+    """Explain why ``find_failed_night`` found no failure."""
+    failure = "new failure" if new else "failure" if name else "current failure"
+    hint = "" if new or name else "; for another scenario file, pass --file; for a resolved failure, name its scenario"
+    return f"nothing to search: the history has no {failure} of {name or file} with a commit in this environment{hint}"
+
+
+def describe_search(result: BisectResult, out: Path) -> str:
+    """Return the conclusion of a search, and where its page is."""
+    return f"\n{format_bisect_text(result)}\nAll runs: {out / PAGE}"
 
 
 def _is_in_line_with(options: CommitOptions, failure: RecordedFailure, good: str) -> bool:

@@ -6,18 +6,24 @@ skipped if the ticket already has that key. It bypasses the outbox, where it wou
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing
+from pathlib import Path
 
 from msgspec import structs
 
 from meshkit_chaos.bisect.result_json_types import BisectResult
 from meshkit_chaos.bisect.search_report import key_facts
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.failure_signature import short_hash
 from meshkit_chaos.notify.message_content import Fact, Link, Message, Point, Section
 from meshkit_chaos.notify.message_threads import Thread, group_threads
+from meshkit_chaos.notify.outbox import load_deliveries
+from meshkit_chaos.notify.routes_file import open_channel, read_routes
 from meshkit_chaos.notify.ticket_lifecycle import TicketStep
-from meshkit_chaos.notify.ticket_sender import Tracker
+from meshkit_chaos.notify.ticket_sender import TicketSender, Tracker, TrackerError
 from meshkit_chaos.notify.ticket_text import build_comment, delivery_key, has_delivery_marker, ticket_key
 
 
@@ -70,3 +76,27 @@ def _build_message(result: BisectResult, *, cause: str, link: str) -> Message:
         links=(Link(text="All runs of the search", url=link),) if link else (),
         cause=cause,
     )
+
+
+def post_on_tickets(result: BisectResult, *, routes: Path, history: str, link: str) -> Iterator[tuple[str, str]]:
+    """Post a bisect result on the matching ticket in each issue tracker, and yield each action taken and its URL.
+
+    Raises CannotRun if a tracker fails.
+    """
+    routes_file = read_routes(routes)
+    with open_history(history) as store, store.database.reading() as connection:
+        sent = load_deliveries(connection)
+    for channel in (one.id for one in routes_file.routing.channels if one.keeps_tickets):
+        for report in find_failure_reports(result, sent, channel=channel):
+            with closing(open_channel(routes_file, channel)) as sender:
+                assert isinstance(sender, TicketSender)
+                try:
+                    yield from comment_on_ticket(sender.tracker, report, result, link=link)
+                except TrackerError as error:
+                    raise CannotRun(f"could not post to {channel}: {error}", hint="it is safe to retry") from error
+
+
+def describe_posts(posted: Iterable[tuple[str, str]]) -> str:
+    """Return a line for each action and URL."""
+    words = {"said already": "already posted", "renewed": "updated"}
+    return "\n".join(f"{words.get(did, did)}: {url}" for did, url in posted)

@@ -19,35 +19,34 @@ from meshkit_chaos.gate.announcements import Announcement, PlannedRuns, store_an
 from meshkit_chaos.gate.retest import open_required_tests
 from meshkit_chaos.gate.scenario_definition_types import Place
 from meshkit_chaos.git import cached_git_queries
-from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import find_project
 from meshkit_chaos.project.settings import ProjectSettings, is_file_name
 from meshkit_chaos.tested_files.checkout import Checkout
 
 
-def announce_run(job: TrustedJob, request: RunJobOptions, *, build: str, environment: str | None, cluster: str | None) -> None:
+def announce_run(job: TrustedJob, options: RunJobOptions, *, build: str, environment: str | None, cluster: str | None) -> None:
     """Store in the shared history what ``ci run`` runs with the same options. Raises ChaosError."""
-    request, project = with_trigger(request, job.context), _find_tested_project(job)
-    if "pull-request" in (job.context.trigger, request.trigger):
+    options, project = with_trigger(options, job.context), _find_tested_project(job)
+    if "pull-request" in (job.context.trigger, options.trigger):
         logger.info("a pull request announces no run")
         return
     targets = list_targets(project, environment, cluster)
     if build:
-        commit, runs = _plan_build(job, request, build, targets, is_named=bool(environment))
+        commit, runs = _plan_build(job, options, build, targets, is_named=bool(environment))
     else:
-        commit, runs = job.context.commit, tuple(_plan_files(project, request, targets))
+        commit, runs = job.context.commit, tuple(_plan_files(project, options, targets))
     clock = SystemClock()
     logger.info(f"announcing a run of commit {commit[:12]}")
     announcement = Announcement(commit=commit, at=clock.wall_ns(), ci_run=ci_run_url(os.environ), runs=runs)
-    with open_history(job.history, artifacts=job.artifacts, make=True) as history:
+    with job.open_history(make=True) as history:
         store_announcement(history.store, announcement, clock)
     job.push()
 
 
 def announce_rejected_results(job: TrustedJob, results: Sequence[Path]) -> None:
     """Stop the commit's passes from counting if any of these results directories did not enter the history."""
-    with suppress(ChaosError), open_history(job.history, artifacts=job.artifacts) as history:  # the import reported the error
+    with suppress(ChaosError), job.open_history() as history:  # the import reported the error
         if rejected := next((out for out in results if not history.has_results(out)), None):
             problem = f"the results in {rejected.name} could not be imported"
             announcement = Announcement(commit=job.context.commit, at=history.clock.wall_ns(), problem=problem)
@@ -62,24 +61,24 @@ def _find_tested_project(job: TrustedJob) -> ProjectSettings:
     return job.project
 
 
-def _plan_files(project: ProjectSettings, request: RunJobOptions, targets: list[Target]) -> Iterator[PlannedRuns]:
+def _plan_files(project: ProjectSettings, options: RunJobOptions, targets: list[Target]) -> Iterator[PlannedRuns]:
     """Yield the runs of the project's scenario files. The files are not read, because a job may generate them."""
     checkout = Checkout.containing(Path())
     assert checkout is not None
-    places, tags = tuple(_place_of(target, checkout) for target in targets), select_tags(project, request)
+    places, tags = tuple(_place_of(target, checkout) for target in targets), select_tags(project, options)
     for file in project.scenarios:
-        yield PlannedRuns(file=checkout.name_of(file), places=places, scenarios=request.scenarios, tags=tags)
+        yield PlannedRuns(file=checkout.name_of(file), places=places, scenarios=options.scenarios, tags=tags)
 
 
 @cached_git_queries()
 def _plan_build(
-    job: TrustedJob, request: RunJobOptions, build: str, targets: list[Target], *, is_named: bool
+    job: TrustedJob, options: RunJobOptions, build: str, targets: list[Target], *, is_named: bool
 ) -> tuple[str, tuple[PlannedRuns, ...]]:
     """Return the commit and the runs of ``ci run --build``."""
     # That job has the pipeline's own commit checked out, and this one has the trusted branch.
     build = re.sub(rf"^(HEAD|@|{re.escape(job.context.branch or 'HEAD')})(?=$|[~^])", job.context.commit, build)
     git, policy = open_required_tests(build, policy_ref=f"refs/remotes/{job.ref}")
-    pairs = plan_given_build(git, policy, request, targets, is_named=is_named)
+    pairs = plan_given_build(git, policy, options, targets, is_named=is_named)
     return git.build, tuple(
         PlannedRuns(
             file=scenarios[0].file,

@@ -7,34 +7,55 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.bisect.result_json_types import BisectResult, parse_result_file
+from meshkit_chaos.bisect.search_orchestration import (
+    BisectOptions,
+    describe_nothing_to_search,
+    describe_search,
+    find_failed_night,
+    run_bisect,
+)
+from meshkit_chaos.bisect.single_commit_runner import CommitOptions
+from meshkit_chaos.bisect.ticket_comment import describe_posts, post_on_tickets
 from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.ci.gate_job import RECENT_RESULTS
 from meshkit_chaos.ci.job_context import JobContext
-from meshkit_chaos.ci.job_variables import changed_variables
 from meshkit_chaos.ci.results_directory import find_results
 from meshkit_chaos.ci.run_job import Target
-from meshkit_chaos.ci.steps import Steps, options
-from meshkit_chaos.ci.trusted_job import TrustedJob
+from meshkit_chaos.ci.steps import Steps
+from meshkit_chaos.ci.trusted_job import TrustedJob, import_directories
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE, open_history
+from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError
+from meshkit_chaos.history.operations import export_results
+from meshkit_chaos.input_files import read_document
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.lookup import current_project, default_environment
 from meshkit_chaos.scratch import scratch_directory
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count
 
 _RECENT: Final = Duration.parse("14d")
 
 
 def export_recent_results(job: TrustedJob) -> None:
     """Copy the last two weeks of this branch's results into ``chaos-gate``, if the pipeline run's commit has failed."""
-    with open_history(job.history, artifacts=job.artifacts) as history:
+    with job.open_history() as history:
         recent = history.invocations(since=history.clock.wall_ns() - _RECENT.ns)
     own = [one for one in recent if one.subject.get("branch", "") == job.context.branch]
     if any(one.verdict != "pass" and one.subject.get("commit") == job.context.commit for one in own):
-        job.steps.run("history", "export", job.workspace / RECENT_RESULTS, *(one.invocation for one in own))
+        folder, names = job.workspace / RECENT_RESULTS, [invocation.invocation for invocation in own]
+
+        def export() -> int:
+            with job.open_history() as history:
+                exported = export_results(history, folder, names)
+            job.steps.show(f"{format_count(len(exported), 'invocation')} exported to {folder}")
+            return HistoryProblem.exit_code if len(exported) < len(names) else 0
+
+        job.steps.run(["history", "export", folder], export)
 
 
 def bisect_new_failures(
@@ -52,14 +73,36 @@ def bisect_new_failures(
         logger.info("there is nothing to bisect: `ci report --for-bisect` exported no results")
         return
     deadline = SystemClock().monotonic_ns() + budget.ns
-    with scratch_directory("history") as local, changed_variables({HISTORY_VARIABLE: str(local)}):
-        steps.run("history", "import", *results)
+    with scratch_directory("history") as local:
+        import_directories(steps, results, str(local))
         for number, (target, file) in enumerate(searches, 1):
             left = (deadline - SystemClock().monotonic_ns()) // 10**9
             if left <= 0 or steps.stopped:
                 raise CannotRun(f"there was no time left to bisect {file}", hint="raise --for")
-            places = options(file=file, env=target.environment, branch=job.branch, out=f"chaos-bisect/{number}")
-            steps.run("bisect", "--new", *places, *options(for_=f"{left}s", allow_commands=allow_commands))
+            options = commit_options(
+                Path(file), target.environment, out=Path(f"chaos-bisect/{number}"), allow_commands=allow_commands
+            )
+            steps.run(
+                ["bisect", "--new", f"--file={file}"], partial(_bisect, steps, job, options, str(local), Duration(left * 10**9))
+            )
+
+
+def commit_options(file: Path, environment: str | None, *, out: Path, allow_commands: bool) -> CommitOptions:
+    """Return the options for building and running the commits of the job's own repository."""
+    name = environment or default_environment(current_project(), file)
+    return CommitOptions(
+        file=file, environment=Path(name) if name else None, source=None, variables={}, out=out, allow_commands=allow_commands
+    )
+
+
+def _bisect(steps: Steps, job: JobContext, options: CommitOptions, history: str, budget: Duration) -> int:
+    failure = find_failed_night(options, None, history=history, branch=job.branch or None, new=True)
+    if failure is None:
+        logger.warning(describe_nothing_to_search(None, options.file, new=True))
+        return 0
+    result = run_bisect(options, BisectOptions(time_budget=budget), failure)
+    steps.show(describe_search(result, options.out))
+    return result.exit_code
 
 
 def comment_on_tickets(job: TrustedJob, folders: Sequence[Path]) -> None:
@@ -69,4 +112,13 @@ def comment_on_tickets(job: TrustedJob, folders: Sequence[Path]) -> None:
         logger.info("there is no bisect result to post")
     elif job.pull():
         for result in results:
-            job.steps.run("comment", result, *options(link=ci_run_url(os.environ)))
+            job.steps.run(["comment", result], partial(_comment, job, result))
+
+
+def _comment(job: TrustedJob, file: Path) -> int:
+    result = parse_result_file(read_document(file), path=str(file))
+    if not isinstance(result, BisectResult):
+        raise UsageError(f"{file} is not the result of a bisect search")
+    posted = post_on_tickets(result, routes=job.project.routes_file, history=job.history, link=ci_run_url(os.environ))
+    logger.info(describe_posts(posted) or f"no comment was posted: {result.scenario} has no open ticket")
+    return 0

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -12,22 +12,24 @@ from msgspec import structs
 
 from meshkit_chaos.ci.job_page import NOT_STORED, set_outputs, show_summary
 from meshkit_chaos.ci.override_approval import look_up_approval
-from meshkit_chaos.ci.steps import options
 from meshkit_chaos.ci.trusted_checkout import run_git_step
 from meshkit_chaos.ci.trusted_job import TrustedJob
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.gate.audit_log import verify_log
-from meshkit_chaos.gate.commit_name_resolution import full_hash
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.commit_name_resolution import full_hash, pin_subject
 from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.override_draft import AcceptedResult, OverrideDraft, add_override, split_objectives
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_policy
-from meshkit_chaos.gate.release_check_workflow import file_sha256
+from meshkit_chaos.gate.release_check_workflow import Gate, check_release
 from meshkit_chaos.gate.tested_digests import TESTED, deployed_digests
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
-from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.lookup import existing_overrides, reading_project_at
 from meshkit_chaos.report.gate_junit import decision_junit
 from meshkit_chaos.report.gate_markdown import decision_markdown
+from meshkit_chaos.report.gate_text import decision_text
 
 GATE: Final = Path("chaos-gate")
 GATE_LOG: Final = GATE / "chaos-gate-log.jsonl"
@@ -52,8 +54,9 @@ class OverrideRequest:
 class GateRequest:
     """The build to release. Without labels, it is the commit of the pipeline run."""
 
-    labels: dict[str, str] = field(default_factory=dict)
-    digests: tuple[str, ...] = ()
+    subject: Subject
+    tested: bool = False
+    """Whether the binaries are those that were last tested on the commit."""
     override: OverrideRequest | None = None
     is_pipeline_input: bool = False
     """Whether the labels come from a variable of the job, and not from its command line."""
@@ -68,16 +71,22 @@ def remove_earlier_decision() -> None:
 
 def gate_release(job: TrustedJob, request: GateRequest) -> dict[str, str]:
     """Decide on a release. Return the outputs, which are set only after the gate has opened and its decision is stored."""
-    if request.labels and "commit" not in request.labels and request.digests in ((), (TESTED,)):
+    subject = request.subject
+    if subject.pairs and "commit" not in subject.pairs and not subject.all_digests:
         raise UsageError("the subject names no commit", hint="add commit=HASH or commit=TAG, or pass no subject")
     given = _requested_commit(job, request)
     commit = full_hash(given, job.workspace) or full_hash(f"refs/remotes/origin/{given}", job.workspace)
-    labels = request.labels | {"commit": commit or given}
-    _check_digest_option(job, request.digests)
+    labels = subject.pairs | {"commit": commit or given}
+    _check_digest_option(job, request)
     if request.override is not None and not _commit_override(job, request.override, labels["commit"]):
         return {}
     job.pull(commit=labels["commit"], tolerate_damage=True)
-    decision = decide(job, labels, request.digests, overrides_ref="HEAD" if request.override else job.ref)
+    decision = decide(
+        job,
+        structs.replace(subject, pairs=labels),
+        tested=request.tested,
+        overrides_ref="HEAD" if request.override else job.ref,
+    )
     if decision is None or not job.push() or not decision.open:
         return {}
     outputs = {"open": "true", "commit": labels["commit"], **_describe_binaries(job, decision)}
@@ -95,22 +104,25 @@ def _requested_commit(job: TrustedJob, request: GateRequest) -> str:
 
     In the input of a generated workflow, ``HEAD`` means the pipeline's commit, although the job checks out the trusted branch.
     """
-    given = request.labels.get("commit", job.context.commit)
+    given = request.subject.pairs.get("commit", job.context.commit)
     return _HEAD.sub(job.context.commit, given) if request.is_pipeline_input else given
 
 
-def decide(job: TrustedJob, labels: dict[str, str], digests: tuple[str, ...], *, overrides_ref: str) -> Decision | None:
+def decide(job: TrustedJob, subject: Subject, *, tested: bool, overrides_ref: str) -> Decision | None:
     """Check the gate, and write the decision into ``chaos-gate``. Return None if no decision was reached."""
     log = job.workspace / GATE_LOG
     log.parent.mkdir(exist_ok=True)
-    build = options(
-        subject=[f"{key}={value}" for key, value in labels.items()],
-        digest=[
-            file_sha256(job.workspace / one) if one not in ("", TESTED) and (job.workspace / one).exists() else one
-            for one in digests
-        ],
-    )
-    code = job.steps.run("gate", "check", *options(policy_ref=job.ref, overrides_ref=overrides_ref), *build, *options(log=log))
+    gate = Gate(policy_ref=job.ref, overrides=existing_overrides(job.project), overrides_ref=overrides_ref, log=log)
+
+    def check() -> int:
+        with reading_project_at(job.ref):
+            policy = read_policy(job.project.policy_file, job.ref)
+            made = check_release(gate, policy, subject, history=job.history, artifacts=job.artifacts, tested=tested)
+            job.steps.show(decision_text(made, colour=job.steps.console.colour))
+        return made.exit_code
+
+    code = job.steps.run(["gate", "check", *(f"--subject={key}={value}" for key, value in subject.pairs.items())], check)
+    # The log has the decision even if a later part of the check failed.
     if not log.exists():
         return None
     decision = structs.replace(read_decision_file(log, detect_project()), log_head=verify_log(log.read_bytes()).head)
@@ -127,9 +139,9 @@ def matches_by_digest(job: TrustedJob) -> bool:
     return read_policy(job.project.policy_file, job.ref).match == "digest"
 
 
-def _check_digest_option(job: TrustedJob, digests: tuple[str, ...]) -> None:
+def _check_digest_option(job: TrustedJob, request: GateRequest) -> None:
     """Raise UsageError if the policy needs digests, and none are given."""
-    if matches_by_digest(job) and not digests:
+    if matches_by_digest(job) and not request.tested and not request.subject.all_digests:
         raise UsageError(
             "the policy has `match: digest`, but no digest was given",
             hint=f"set the input `digest` (--digest) to the SHA-256 of each binary to release, or to `{TESTED}` if the release "
@@ -140,22 +152,39 @@ def _check_digest_option(job: TrustedJob, digests: tuple[str, ...]) -> None:
 def _commit_override(job: TrustedJob, request: OverrideRequest, commit: str) -> bool:
     """Add an approved override in a commit on top of the trusted branch, which is never pushed. Return whether it is valid."""
     approval = look_up_approval(job.context.platform)
-    accepted = options(failing_runs=request.accept) if request.accept.isdecimal() else options(within=request.accept)
-    if nights := re.fullmatch(r"(\d+) ?nights?", request.accept):
-        accepted = options(failing_nights=nights[1])
-    details = options(subject=f"commit={commit}", reason=request.reason, ticket=request.ticket)
-    people = options(author=approval.author, approver=approval.approver, approval_record=approval.record)
-    if job.steps.run("gate", "override", "--quiet", *accepted, *details, *people, "--", request.scenario, request.objective):
+
+    def add() -> int:
+        draft = OverrideDraft(
+            subject=pin_subject({"commit": commit}, Path()),
+            scenario=request.scenario,
+            objectives=split_objectives([request.objective]),
+            accept=_parse_accepted(request.accept),
+            reason=request.reason,
+            ticket=request.ticket,
+            author=approval.author,
+            approver=approval.approver,
+            approval_record=approval.record or None,
+        )
+        add_override(job.project.overrides_file, draft, job.own_gate_log)
+        return 0
+
+    if job.steps.run(["gate", "override", request.scenario, request.objective], add):
         return False
     run_git_step("add", "--force", "--", str(job.project.overrides_file))
     run_git_step("commit", "--quiet", "--no-gpg-sign", "--message", "Add the override approved in this run")
     return True
 
 
+def _parse_accepted(text: str) -> AcceptedResult:
+    if nights := re.fullmatch(r"(\d+) ?nights?", text):
+        return AcceptedResult(failing_nights=int(nights[1]))
+    return AcceptedResult(failing_runs=int(text)) if text.isdecimal() else AcceptedResult(within=text)
+
+
 def _describe_binaries(job: TrustedJob, decision: Decision) -> dict[str, str]:
     """Return the digests of the binaries whose results opened the gate, and the id of the newest CI run that built them all."""
     used = {item.invocation for item in decision.items}
-    with open_history(job.history, artifacts=job.artifacts) as history:
+    with job.open_history() as history:
         commits = {one.subject.get("commit", "") for one in history.invocations() if one.invocation in used}
         results = [one for commit in commits for one in history.results(ResultQuery(subject={"commit": commit}))]
     results = sorted((one for one in results if not one.simulated), key=lambda one: one.at, reverse=True)

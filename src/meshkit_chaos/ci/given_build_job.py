@@ -11,11 +11,12 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.ci.job_context import JobContext
-from meshkit_chaos.ci.run_job import RunJobOptions, Target, ends_early, label_options, run_file, select_targets
-from meshkit_chaos.ci.steps import Steps, options
+from meshkit_chaos.ci.run_job import RunJobOptions, Target, build_request, ends_early, run_file, select_targets
+from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.tested_binaries import BINARIES, build_and_keep
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.execution.given_build import sharing_checkout
+from meshkit_chaos.execution.run_request import Selection, Timing, choose_seed
 from meshkit_chaos.gate.git_scenario_loader import GitScenarios
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.retest import choose_scenarios, open_required_tests
@@ -30,7 +31,7 @@ def run_given_build(
     steps: Steps,
     job: JobContext,
     project: ProjectSettings,
-    request: RunJobOptions,
+    options: RunJobOptions,
     *,
     build: str,
     environment: str | None,
@@ -38,15 +39,15 @@ def run_given_build(
     holds_secrets: bool,
 ) -> None:
     """Run a build's required scenarios in the named environment or cluster, or else in all required ones."""
-    if request.shard or request.night is not None or request.trigger not in (None, "on-demand"):
+    if options.shard or options.night is not None or options.trigger not in (None, "on-demand"):
         raise UsageError("--build starts an on-demand run, so it takes no --shard, --night or other --trigger")
     ref = f"refs/remotes/origin/{job.trusted_branch}"  # a tag could have the short name
     git, policy = open_required_tests(build, policy_ref=ref)
     if holds_secrets:
         _require_review(git)
     job = structs.replace(job, commit="", tag="", branch=git.source.branch or _find_branch(git.build))
-    request = replace(request, trigger="on-demand")
-    runs = plan_given_build(git, policy, request, select_targets(project, environment, cluster), is_named=bool(environment))
+    options = replace(options, trigger="on-demand")
+    runs = plan_given_build(git, policy, options, select_targets(project, environment, cluster), is_named=bool(environment))
     if not runs:
         hint = "for a running system, deploy that commit, and set the input `deployed` (--deployed)"
         raise CannotRun(f"nothing was run: this job has no required scenario of commit {git.build[:12]} to run", hint=hint)
@@ -56,22 +57,31 @@ def run_given_build(
         kept.append(build_and_keep(steps, path, taken=kept, folder=folder))
         return kept[-1]
 
-    common = options(build=git.build, policy_ref=ref, spread=project.spread, seed=request.seed, repeat=request.repeat)
-    with sharing_checkout(build_binaries if request.native else None):
+    with sharing_checkout(build_binaries if options.native else None):
         for target, scenarios in runs:
             file = _relative(git, scenarios[0].file)
             if ends_early(steps, file):
                 return
-            words = (*common, *label_options(job, target, request), *(one.scenario.id for one in scenarios))
-            run_file(steps, job, target, file, words, allow_commands=request.allow_commands)
+            selection = Selection(patterns=tuple(defined.scenario.id for defined in scenarios))
+            timing = Timing(
+                seed=choose_seed(options.seed, None), repeat=options.repeat, retries=options.retries, spread=project.spread
+            )
+            run_file(
+                steps,
+                job,
+                target,
+                build_request(job, target, options, file, selection, timing),
+                build=git.build,
+                policy_ref=ref,
+            )
 
 
 def plan_given_build(
-    git: GitScenarios, policy: Policy, request: RunJobOptions, targets: list[Target], *, is_named: bool
+    git: GitScenarios, policy: Policy, options: RunJobOptions, targets: list[Target], *, is_named: bool
 ) -> list[tuple[Target, list[DefinedScenario]]]:
     """Return the target and the scenarios of each ``run`` command. ``is_named``: the user chose the environment."""
-    chosen = choose_scenarios(git, policy, git.required.defined, patterns=request.scenarios)
-    return [one for one in _assign(git, chosen, targets, is_named=is_named) if _can_test(git, *one, request)]
+    chosen = choose_scenarios(git, policy, git.required.defined, patterns=options.scenarios)
+    return [one for one in _assign(git, chosen, targets, is_named=is_named) if _can_test(git, *one, options)]
 
 
 def _require_review(git: GitScenarios) -> None:
@@ -115,15 +125,15 @@ def _assign(
             yield from ((target, scenarios) for target in ([Target()] if scenarios[0].environment else required[:1]))
 
 
-def _can_test(git: GitScenarios, target: Target, scenarios: Sequence[DefinedScenario], request: RunJobOptions) -> bool:
+def _can_test(git: GitScenarios, target: Target, scenarios: Sequence[DefinedScenario], options: RunJobOptions) -> bool:
     """Return whether a target is known to run the build. Otherwise another build's failure would stay with this one."""
     name, first = target.environment or scenarios[0].environment, scenarios[0]
     path = git.checkout.name_of(name) if target.environment else name
     known = git.load_environment(git.build, path) or git.load_environment(first.commit, path)
     is_running = not (is_deployed(known) or is_virtual(known)) if known else bool(name) and not is_file_name(name)
-    if is_running and not request.deployed:
+    if is_running and not options.deployed:
         logger.warning(f"warning: {first.file} is not run on {name}, because that running system may have another build")
-    return request.deployed or not is_running
+    return options.deployed or not is_running
 
 
 def _relative(git: GitScenarios, name: str) -> str:

@@ -2,34 +2,55 @@
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import product
 from pathlib import Path
+from typing import Final
 
+from meshkit_chaos.authoring.lint_by_file_type import lint_files, summarize_lint
+from meshkit_chaos.bisect.build_comparison_text import format_comparison_text
+from meshkit_chaos.bisect.two_commit_comparison_runner import CompareOptions, run_comparison
 from meshkit_chaos.campaign.scenario_selection import selection_filter
 from meshkit_chaos.campaign.shards import Shard
+from meshkit_chaos.ci.bisect_jobs import commit_options
 from meshkit_chaos.ci.job_context import JobContext
 from meshkit_chaos.ci.job_page import show_summary
-from meshkit_chaos.ci.results_directory import finish_results, set_aside_earlier_results, start_results
-from meshkit_chaos.ci.run_job import RunJobOptions, Target, select_by_file
-from meshkit_chaos.ci.steps import Steps, options
+from meshkit_chaos.ci.pipeline_files_check import NOTHING_CHECKED, check_pipeline_files
+from meshkit_chaos.ci.results_directory import job_locking, set_aside_earlier_results
+from meshkit_chaos.ci.run_job import RunJobOptions, Target, run_file, select_by_file
+from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.errors import UsageError
+from meshkit_chaos.errors import Problem, UsageError
+from meshkit_chaos.execution.run_request import RunRequest, Selection, TargetOptions, Timing, choose_seed
+from meshkit_chaos.execution.scenario_test_runner import load_test_file, run_test_file
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy
 from meshkit_chaos.input_files import build_document_error, load_scenarios_alone, load_scenarios_and_environment, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.repository_checks import check_required_scenarios
+from meshkit_chaos.pipelines.repository_checks import Regenerate, check_required_scenarios
 from meshkit_chaos.pipelines.setup.existing_files import has_options_header
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings, is_file_name, require_shared_storage
+from meshkit_chaos.report.scenario_test_output_formats import format_test_results
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems
+
+_COMPARE: Final = Path("chaos-compare")
+_COMPARE_BUDGET: Final = Duration.parse("60m")
 
 
-def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
+def check_pull_request(steps: Steps, job: JobContext, *, native: bool, regenerate: Regenerate) -> None:
     """Find what would break the nightly run or the gate after the merge."""
-    form = options(format=PLATFORMS[job.platform].problem_format if job.platform in PLATFORMS else "")
-    if steps.run("lint", *form):
+    show = partial(_show_problems, steps, job)
+
+    def lint() -> int:
+        problems, sources = lint_files((), environment=None, exposition=None, live=None, target=False)
+        show(problems, sources)
+        return summarize_lint(problems, sources)
+
+    if steps.run(["lint"], lint):
         return
     project = current_project()
     if not project.found and any(has_options_header(Path(), platform) for platform in PLATFORMS.values()):
@@ -47,18 +68,33 @@ def check_pull_request(steps: Steps, job: JobContext, *, native: bool) -> None:
     for file, environment in product(project.scenarios, filter(is_file_name, project.all_environments)):
         load_scenarios_and_environment(Path(file), Path(environment), selection_filter((), project.tags))
     if any(next(Path().glob(pattern), None) for platform in PLATFORMS.values() for pattern in platform.file_patterns):
-        steps.run("pipelines", "check", *form, tolerate=2)  # 2: those files are for something else
+        # The files may be for something else.
+        steps.run(["pipelines", "check"], partial(check_pipeline_files, (), regenerate, show=show), tolerate=NOTHING_CHECKED)
     if any(map(Path.exists, project.test_files)):
-        steps.run("test", "--strict")
+        steps.run(["test", "--strict"], partial(_run_scenario_tests, steps, project))
     if project.simulated and not steps.stopped:
         set_aside_earlier_results(steps, job, allow_commands=False)
-        out = start_results(job, "simulated")
-        steps.run("run", *options(env=project.simulated, tag=project.tags, seed=1, out=out))
-        finish_results(steps, job, out, allow_commands=False)
+        target = TargetOptions(file=project.scenario_file, environment=project.simulated, locking=job_locking())
+        request = RunRequest(target=target, selection=Selection(tags=project.tags), timing=Timing(seed=1))
+        run_file(steps, job, Target(environment=project.simulated), request)
     if native:
         for environment in project.all_environments or dict.fromkeys(map(Target().environment_of, project.scenarios)):
             if not steps.stopped:
                 build_and_keep(steps, environment)
+
+
+def _show_problems(steps: Steps, job: JobContext, problems: list[Problem], sources: dict[str, bytes]) -> None:
+    if job.platform in PLATFORMS and PLATFORMS[job.platform].problem_format == "github":
+        steps.console.send_to_agent(github_annotations(problems))
+    else:
+        steps.show(render_problems(problems, sources))
+
+
+def _run_scenario_tests(steps: Steps, project: ProjectSettings) -> int:
+    files = [load_test_file(path) for path in project.test_files]
+    reports = [run_test_file(file, strict=True) for file in files]
+    steps.show("\n".join(map(format_test_results, reports)))
+    return 0 if all(report.ok for report in reports) else 1
 
 
 def _warn_about_unknown_objectives(project: ProjectSettings, overrides: Overrides) -> None:
@@ -75,9 +111,25 @@ def _warn_about_unknown_objectives(project: ProjectSettings, overrides: Override
 def compare_with_base(steps: Steps, job: JobContext, *, base: str, environment: str | None, allow_commands: bool) -> None:
     """Run the scenarios that a pull request affects on its build and on that of ``base``, and show the comparison."""
     project = current_project()
-    summary = Path("chaos-compare/compare.md")
+    summary = _COMPARE / "compare.md"
     summary.unlink(missing_ok=True)
-    limits = options(changed=True, for_="60m", tag=project.tags, spread=project.spread)
-    steps.run("compare", base, "HEAD", *limits, *options(env=environment, allow_commands=allow_commands))
+
+    def compare() -> int:
+        options = commit_options(project.scenario_file, environment, out=_COMPARE, allow_commands=allow_commands)
+        repository = options.repository()
+        comparison = CompareOptions(
+            base=repository.commit(base),
+            head=repository.commit("HEAD"),
+            runs=None,
+            time_budget=_COMPARE_BUDGET,
+            seed=choose_seed(None, None),
+            moment=None,
+            spread=project.spread,
+        )
+        result = run_comparison(options, comparison, files_from="HEAD", selection=(), tags=project.tags, changed=True)
+        steps.show(f"\n{format_comparison_text(result)}")
+        return result.exit_code
+
+    steps.run(["compare", base, "HEAD"], compare)
     if summary.exists():
         show_summary(steps, job, summary)

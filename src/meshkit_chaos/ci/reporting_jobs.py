@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 from meshkit_chaos.ci.announcement import announce_rejected_results
@@ -10,26 +11,33 @@ from meshkit_chaos.ci.bisect_jobs import export_recent_results
 from meshkit_chaos.ci.gate_job import GATE_LOG, decide, matches_by_digest
 from meshkit_chaos.ci.job_page import show_storage_failure
 from meshkit_chaos.ci.results_directory import find_results
-from meshkit_chaos.ci.steps import options
-from meshkit_chaos.ci.trusted_job import TrustedJob
+from meshkit_chaos.ci.trusted_job import TrustedJob, import_directories
+from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.dashboard.export_selection import select_detailed
+from meshkit_chaos.dashboard.site_export import export_with_badges
 from meshkit_chaos.errors import CannotRun, ChaosError
+from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
-from meshkit_chaos.gate.tested_digests import TESTED
 from meshkit_chaos.history.current_project import detect_project
+from meshkit_chaos.history.operations import PullScope, prune_results
 from meshkit_chaos.history.partial_pull import PartialPull
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.project_store_opener import open_history, open_project_history
 from meshkit_chaos.history.remote_project_area import open_project_area
 from meshkit_chaos.history.remote_pull import pull
+from meshkit_chaos.history.retention_cleanup import RetentionRules
 from meshkit_chaos.logs import logger
+from meshkit_chaos.notify.operations import send_notifications, watch_nightly_run
+from meshkit_chaos.project.lookup import existing_overrides, reading_project_at
 from meshkit_chaos.project.settings import PROJECT_FILE
+from meshkit_chaos.slo import Duration
+from meshkit_chaos.text_formatting import format_count
 
 
 def store_results(job: TrustedJob, folders: Sequence[Path]) -> list[Path]:
     """Add the results below these directories to the shared history, and return them. The job fails if there are none."""
     results = find_results(job.workspace / folder for folder in folders)
     if results:
-        if job.steps.run("history", "import", *results):
+        if import_directories(job.steps, results, job.history, job.artifacts):
             show_storage_failure(job.steps, job.context, job.workspace)
             announce_rejected_results(job, results)
         job.push()
@@ -53,8 +61,14 @@ def report_results(job: TrustedJob, folders: Sequence[Path], *, gate: bool, for_
     if is_readable and for_bisect:
         export_recent_results(job)
     if is_readable and (keep := job.project.keep_bundles):
-        periods = options(keep=keep, keep_failing=keep, keep_logs=keep, keep_last=0)
-        job.steps.run("history", "prune", *filter(None, [job.remote]), *periods, "--yes")
+        job.steps.run(["history", "prune", *filter(None, [job.remote])], partial(_prune, job, keep))
+
+
+def _prune(job: TrustedJob, keep: Duration) -> int:
+    with job.open_history(make=bool(job.remote)) as history:
+        pruned = prune_results(history, job.remote, RetentionRules(keep=keep, keep_failing=keep, keep_logs=keep), delete=True)
+    job.steps.show(pruned.describe())
+    return 0
 
 
 def notify_about_artifacts(job: TrustedJob, folders: Sequence[Path]) -> None:
@@ -73,27 +87,44 @@ def notify_about_artifacts(job: TrustedJob, folders: Sequence[Path]) -> None:
 def watch_schedule(job: TrustedJob) -> None:
     """Report a missing nightly run, and retry undelivered messages."""
     if job.pull():
-        job.steps.run("notify", "watch")
+        job.steps.run(["notify", "watch"], lambda: watch_nightly_run(job.outbox, job.project.policy_file).exit_code)
         job.push()
 
 
 def export_dashboard(job: TrustedJob) -> None:
     """Export the dashboard into ``chaos-dashboard``. It needs every record, but only the bundles that get pages."""
     if job.remote:
-        job.steps.run("history", "pull", job.remote, *options(commit=job.context.commit))
+        job.download(PullScope(commits=(job.context.commit,)))
         with open_history(job.history) as history, open_project_area(job.remote, history, register=False) as area:
             shown = PartialPull(commits=(job.context.commit,), invocations=select_detailed(history.invocations()))
             pull(history, area, partial=shown)
-    gate = options(policy=job.project.policy_file, policy_ref=job.ref, overrides_ref=job.ref)
-    names = options(project=detect_project().name or job.context.repository_name, compare_url=job.context.compare_url)
-    job.steps.run("dashboard", "export", job.workspace / "chaos-dashboard", *gate, *names)
+    folder = job.workspace / "chaos-dashboard"
+    job.steps.run(["dashboard", "export", folder], partial(_write_dashboard, job, folder))
+
+
+def _write_dashboard(job: TrustedJob, folder: Path) -> int:
+    name = detect_project().name or job.context.repository_name or "mesh"
+    with reading_project_at(job.ref), open_project_history(job.history, artifacts=job.artifacts, name=name) as history:
+        sources = build_sources(
+            history,
+            policy=job.project.policy_file,
+            policy_ref=job.ref,
+            overrides=existing_overrides(job.project),
+            overrides_ref=job.ref,
+            log=job.own_gate_log,
+            compare=job.context.compare_url,
+            project=name,
+        )
+        pages = export_with_badges(sources, folder)
+    job.steps.show(f"{format_count(pages, 'page')} written; open {folder / 'index.html'}")
+    return 0
 
 
 def _decide_for_tested_build(job: TrustedJob) -> bool:
     """Check the gate for the pipeline run's commit, and return whether there is a decision."""
     try:
-        digests = (TESTED,) if matches_by_digest(job) else ()
-        return decide(job, {"commit": job.context.commit}, digests, overrides_ref=job.ref) is not None
+        subject = Subject(pairs={"commit": job.context.commit})
+        return decide(job, subject, tested=matches_by_digest(job), overrides_ref=job.ref) is not None
     except ChaosError as error:
         logger.error(f"error: the gate cannot decide: {error.with_hint}")
         job.steps.record(error.exit_code)
@@ -105,4 +136,6 @@ def _send(job: TrustedJob, results: Sequence[Path], decision: Path | None) -> No
     if not job.project.routes and (job.project.found or not job.project.routes_file.exists()):
         logger.info(f"no notifications are sent, because {PROJECT_FILE} at {job.ref} has no `routes`")
     elif results or decision:
-        job.steps.run("notify", "send", *results, *options(decision=decision))
+        names, decisions = list(map(str, results)), [decision] if decision else []
+        overrides = existing_overrides(job.project)
+        job.steps.run(["notify", "send", *names], lambda: send_notifications(job.outbox, names, decisions, overrides).exit_code)

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
+import os
 import re
 import secrets
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.campaign.invocation_event_log import LOG, RUNS
 from meshkit_chaos.ci.job_context import JobContext
-from meshkit_chaos.ci.steps import Steps, options
-from meshkit_chaos.errors import ChaosError, EnvironmentDirty
-from meshkit_chaos.judge.exit_code import exit_code
+from meshkit_chaos.ci.job_page import publish_verdict
+from meshkit_chaos.ci.steps import Steps
+from meshkit_chaos.errors import EnvironmentDirty
+from meshkit_chaos.execution.crashed_run_cleanup import RecoverCommandOptions, recover
+from meshkit_chaos.execution.run_request import ZERO_DURATION, Locking
+from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.logs import logger
-from meshkit_chaos.pipelines.artifact_secret_scrubbing import QUARANTINE_SUFFIX, prepare_for_upload
-from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.pipelines.artifact_secret_scrubbing import QUARANTINE_SUFFIX
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
+from meshkit_chaos.slo import Duration
 
 RESULTS: Final = Path("chaos-results")
 _UNFINISHED: Final = ".unfinished"
@@ -36,10 +41,26 @@ def finish_results(steps: Steps, job: JobContext, out: Path, *, allow_commands: 
     """Roll back any remaining faults, withhold leaked secrets, and publish the verdict."""
     recovered = True
     if (out / LOG).exists():
-        recovered = steps.run("recover", out, *options(allow_commands=allow_commands)) == 0
+        recovered = roll_back(steps, str(out), allow_commands=allow_commands) == 0
         _publish(steps, job, out)
     if recovered:
         out.with_suffix(_UNFINISHED).unlink(missing_ok=True)
+
+
+def job_locking(wait: Duration = ZERO_DURATION) -> Locking:
+    """Return the locking of a job that runs the commit under test. It uses a shared history only if the runner names one."""
+    return Locking(wait=wait, history=os.environ.get(HISTORY_VARIABLE) or DEFAULT_HISTORY)
+
+
+def roll_back(steps: Steps, target: str, *, allow_commands: bool, wait: Duration = ZERO_DURATION) -> int:
+    """Roll back what crashed runs left in a results directory or an environment, and return the exit code."""
+
+    def work() -> int:
+        recovered = recover(target, RecoverCommandOptions(allow_commands=allow_commands), job_locking(wait))
+        steps.show("\n".join(f"{run.run}: {run.message}" for run in recovered) or "nothing to recover")
+        return EnvironmentDirty.exit_code if any(run.left for run in recovered) else 0
+
+    return steps.run(["recover", target], work)
 
 
 def find_unfinished() -> list[Path]:
@@ -56,7 +77,7 @@ def set_aside_earlier_results(steps: Steps, job: JobContext, *, allow_commands: 
         if out.name.startswith(_prefix(job)) or not out.is_dir():
             continue
         marker = out.with_suffix(_UNFINISHED)
-        if marker.exists() and (out / LOG).exists() and steps.run("recover", out, *options(allow_commands=allow_commands)):
+        if marker.exists() and (out / LOG).exists() and roll_back(steps, str(out), allow_commands=allow_commands):
             raise EnvironmentDirty(f"an earlier job left a fault behind in {out}", hint=f"meshkit-chaos recover {out}")
         marker.unlink(missing_ok=True)
         logger.info(f"{out} is from an earlier pipeline run, and was moved to {_move_out(out, '.earlier')}")
@@ -78,14 +99,7 @@ def _prefix(job: JobContext) -> str:
 
 def _publish(steps: Steps, job: JobContext, out: Path) -> None:
     """Write the reports from the journals, and show the verdict on the job's page if the platform has one."""
-    if job.platform in PLATFORMS:
-        steps.run("pipelines", "publish", out, *options(to=job.platform))
-    else:
-        try:
-            steps.record(exit_code(prepare_for_upload(out).verdict))
-        except ChaosError as error:
-            logger.error(f"error: {error.with_hint}")
-            steps.record(error.exit_code)
+    steps.run(["pipelines", "publish", out], partial(publish_verdict, out, job.platform, steps.console.send_to_agent))
     if (leaked := out.with_suffix(QUARANTINE_SUFFIX)).exists():
         logger.error(f"{leaked} was moved to {_move_out(leaked, QUARANTINE_SUFFIX)}, which is not uploaded")
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Final
@@ -16,19 +16,33 @@ from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.job_context import JobContext, with_tested_commit
 from meshkit_chaos.ci.job_variables import GIT_TOKEN, changed_variables, remove_secret_files, secret_files
-from meshkit_chaos.ci.results_directory import find_unfinished, finish_results, start_results
+from meshkit_chaos.ci.results_directory import find_unfinished, finish_results, job_locking, roll_back, start_results
 from meshkit_chaos.ci.series import plan_series, read_series, select_series
-from meshkit_chaos.ci.steps import Steps, options
+from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, EnvironmentDirty, UsageError
-from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.execution.run_command_orchestration import run_scenarios
+from meshkit_chaos.execution.run_request import (
+    BuildUnderTest,
+    Permissions,
+    RunRequest,
+    Selection,
+    TargetOptions,
+    Timing,
+    choose_seed,
+)
+from meshkit_chaos.gate.commit_name_resolution import pin_subject
+from meshkit_chaos.gate.retest import plan_retest, read_known_failures
 from meshkit_chaos.input_files import load_scenarios_alone, named_environment_file, read_document
+from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.logs import logger
+from meshkit_chaos.project.lookup import current_project, default_environment, reading_project_at
 from meshkit_chaos.project.settings import Cluster, ProjectSettings
 from meshkit_chaos.slo import Duration
 
 _DAY_NS: Final = 86_400 * 10**9
+_RECOVERY_WAIT: Final = Duration.parse("30m")
 DEFAULT_TIME_LIMIT: Final = Duration.parse("1h")
 
 
@@ -58,7 +72,7 @@ class RunJobOptions:
     trigger: str | None = None
     native: bool = False
     deployed: bool = False
-    allow_commands: bool = False
+    allow: Permissions = field(default_factory=Permissions)
     time_limit: Duration = DEFAULT_TIME_LIMIT
 
 
@@ -86,67 +100,67 @@ def list_targets(project: ProjectSettings, environment: str | None, cluster: str
     return clusters or [Target(environment=one) for one in project.environments] or [Target()]
 
 
-def with_trigger(request: RunJobOptions, job: JobContext) -> RunJobOptions:
-    """Return the request with the detected trigger, unless it names one."""
-    return replace(request, trigger=request.trigger or ("on-demand" if request.scenarios else job.trigger))
+def with_trigger(options: RunJobOptions, job: JobContext) -> RunJobOptions:
+    """Return the options with the detected trigger, unless they name one."""
+    return replace(options, trigger=options.trigger or ("on-demand" if options.scenarios else job.trigger))
 
 
-def select_tags(project: ProjectSettings, request: RunJobOptions) -> tuple[str, ...]:
+def select_tags(project: ProjectSettings, options: RunJobOptions) -> tuple[str, ...]:
     """Return the tags that limit a job's scenarios."""
-    return () if request.trigger == "on-demand" else project.tags
+    return () if options.trigger == "on-demand" else project.tags
 
 
 @contextlib.contextmanager
 def unprivileged(project: ProjectSettings) -> Iterator[None]:
-    """Work in the project's directory without the git token. Leases use a shared history only if the runner names one."""
-    history = os.environ.get(HISTORY_VARIABLE) or DEFAULT_HISTORY
-    with contextlib.chdir(project.folder), changed_variables({GIT_TOKEN: None, HISTORY_VARIABLE: history}):
+    """Work in the project's directory without the git token."""
+    with contextlib.chdir(project.folder), changed_variables({GIT_TOKEN: None}):
         yield
 
 
 def run_scenario_files(
-    steps: Steps, job: JobContext, project: ProjectSettings, targets: list[Target], request: RunJobOptions
+    steps: Steps, job: JobContext, project: ProjectSettings, targets: list[Target], options: RunJobOptions
 ) -> None:
     """Run the selected scenarios of every file on every target, and then the gate's open series.
 
     A signal or a failed rollback ends the job.
     """
-    job, deadline = with_tested_commit(job), SystemClock().monotonic_ns() + request.time_limit.ns
-    request = replace(with_trigger(request, job), deployed=request.deployed or project.deployed)
-    selections = select_by_file(project, request)
+    job, deadline = with_tested_commit(job), SystemClock().monotonic_ns() + options.time_limit.ns
+    options = replace(with_trigger(options, job), deployed=options.deployed or project.deployed)
+    selections = select_by_file(project, options)
     built: dict[str, Path | None] = {}
-    finished: list[tuple[Target, str, list[str], Path]] = []
+    finished: list[tuple[Target, RunRequest, Path]] = []
     for target in targets:
         for file, selection in selections.items():
             environment = target.environment_of(file)
-            if request.native and environment not in built and not steps.stopped:
+            if options.native and environment not in built and not steps.stopped:
                 built[environment] = build_and_keep(steps, environment, taken=built.values())
             if ends_early(steps, file):
                 return
-            common = [*options(built=built.get(environment)), *label_options(job, target, request)]
-            words = (*common, *_timing_options(job, project, request), *selection)
-            _, out = run_file(steps, job, target, file, words, allow_commands=request.allow_commands)
-            finished.append((target, file, common, out))
-    _run_series(steps, job, finished, request, deadline)
+            run = build_request(
+                job, target, options, file, selection, _choose_timing(job, project, options), built=built.get(environment)
+            )
+            finished.append((target, run, run_file(steps, job, target, run)[1]))
+    _run_series(steps, job, finished, options, deadline)
 
 
 def _run_series(
-    steps: Steps, job: JobContext, finished: list[tuple[Target, str, list[str], Path]], request: RunJobOptions, deadline: int
+    steps: Steps, job: JobContext, finished: list[tuple[Target, RunRequest, Path]], options: RunJobOptions, deadline: int
 ) -> None:
-    """Continue each finished ``run`` command, given as its target, file, options and results, with the series of its passes."""
+    """Continue each finished run, given as its target, request and results, with the series of its passes."""
     left = list(read_series(job.commit))
-    for target, file, common, out in finished:
+    for target, run, out in finished:
         if not left or not (out / LOG).exists():
             continue
-        results = read_results(out)
+        results, file = read_results(out), str(run.target.file)
         matching = select_series(left, results, target.environment_of(file))
         left = [one for one in left if one not in matching]
         for series in {one.scenario: one for one in reversed(matching)}.values():  # the longest one covers the others
-            for timing in plan_series(series, results, deadline=deadline, retries=request.retries):
+            for timing in plan_series(series, results, deadline=deadline, retries=options.retries):
                 if ends_early(steps, file):
                     return
-                words = (*common, *timing, series.scenario)
-                if run_file(steps, job, target, file, words, allow_commands=request.allow_commands)[0]:
+                if run_file(steps, job, target, replace(run, selection=Selection(patterns=(series.scenario,)), timing=timing))[
+                    0
+                ]:
                     break
 
 
@@ -159,15 +173,51 @@ def ends_early(steps: Steps, file: str) -> bool:
 
 
 def run_file(
-    steps: Steps, job: JobContext, target: Target, file: str, words: Sequence[str], *, allow_commands: bool
+    steps: Steps, job: JobContext, target: Target, request: RunRequest, *, build: str = "", policy_ref: str | None = None
 ) -> tuple[int, Path]:
-    """Run a scenario file with further arguments, roll back and publish. Return the exit code and the results directory."""
-    environment = target.environment_of(file) if Path(file).is_file() else target.environment  # with --build, it may be gone
+    """Run a request, roll back and publish. Return the exit code and the results directory.
+
+    With ``build``, that commit is tested as the protected branch ``policy_ref`` requires.
+    """
+    file = request.target.file
+    environment = target.environment_of(str(file)) if file.is_file() else target.environment  # with --build, it may be gone
+
+    def work() -> int:
+        with reading_project_at(policy_ref), run_scenarios(_complete(request, build, policy_ref)) as reported:
+            steps.show(reported.table(colour=steps.console.colour, width=steps.console.width))
+            return exit_code(reported.results.verdict)
+
     with secret_files(target.cluster):
-        out = start_results(job, target.cluster.id if target.cluster else Path(environment).stem, Path(file).stem)
-        code = steps.run("run", *options(file=file, env=target.environment, out=out), *words)
-        finish_results(steps, job, out, allow_commands=allow_commands)
+        out = start_results(job, target.cluster.id if target.cluster else Path(environment).stem, file.stem)
+        request = replace(request, out=out)
+        given = (f"--build={build}", f"--policy-ref={policy_ref}") if build else ()
+        code = steps.run(["run", *given, *request.to_arguments()], work)
+        finish_results(steps, job, out, allow_commands=request.target.allow.commands)
     return code, out
+
+
+def _complete(request: RunRequest, build: str, policy_ref: str | None) -> RunRequest:
+    """Add the project's default environment and the gate's answers, as the ``run`` command does."""
+    file, selection, labels = request.target.file, request.selection, pin_subject(request.build.labels, Path())
+    environment = request.target.environment or default_environment(current_project(), file) or None
+    if build:
+        retest, known = plan_retest(
+            build,
+            policy_ref=policy_ref,
+            branch=labels.get("branch", ""),
+            file=file,
+            environment=environment,
+            patterns=selection.patterns,
+            tags=selection.tags,
+        )
+    else:
+        retest, known = None, read_known_failures()
+    return replace(
+        request,
+        target=replace(request.target, environment=environment),
+        build=replace(request.build, labels=labels, retest=retest),
+        known_failures=known,
+    )
 
 
 def recover_job(steps: Steps, job: JobContext, *, allow_commands: bool) -> None:
@@ -186,53 +236,64 @@ def recover_environments(steps: Steps, project: ProjectSettings, targets: list[T
     for target in targets:
         with secret_files(target.cluster):
             for environment in filter(None, dict.fromkeys(map(target.environment_of, project.scenarios))):
-                steps.run("recover", environment, *options(wait="30m", allow_commands=allow_commands))
+                roll_back(steps, environment, allow_commands=allow_commands, wait=_RECOVERY_WAIT)
 
 
-def label_options(job: JobContext, target: Target, request: RunJobOptions) -> list[str]:
-    """Return the options that all ``run`` commands on a target share, such as the labels of the build."""
-    labels = {"commit": job.commit, "branch": job.branch, "tag": job.tag, "trigger": request.trigger}
+def build_request(
+    job: JobContext,
+    target: Target,
+    options: RunJobOptions,
+    file: str,
+    selection: Selection,
+    timing: Timing,
+    *,
+    built: Path | None = None,
+) -> RunRequest:
+    """Return the request for one scenario file on a target, labelled with the job's commit and trigger."""
+    labels = {"commit": job.commit, "branch": job.branch, "tag": job.tag, "trigger": options.trigger}
     labels["cluster"] = target.cluster.id if target.cluster else ""
-    return options(
-        subject=[f"{key}={value}" for key, value in labels.items() if value],
-        retries=request.retries,
-        deployed=request.deployed,
-        detected=not request.deployed,
-        allow_commands=request.allow_commands,
+    return RunRequest(
+        target=TargetOptions(
+            file=Path(file), environment=target.environment or None, built=built, allow=options.allow, locking=job_locking()
+        ),
+        selection=selection,
+        timing=timing,
+        build=BuildUnderTest(labels={key: value for key, value in labels.items() if value}, deployed=options.deployed),
     )
 
 
-def _timing_options(job: JobContext, project: ProjectSettings, request: RunJobOptions) -> list[str]:
-    """Return the options of ``run`` that choose the injection times and the number of runs."""
-    full = request.trigger not in ("on-demand", "pull-request")
+def _choose_timing(job: JobContext, project: ProjectSettings, options: RunJobOptions) -> Timing:
+    """Return the injection times and the number of runs. Successive full runs cover the injection window evenly."""
+    full = options.trigger not in ("on-demand", "pull-request")
     day = SystemClock().wall_ns() // _DAY_NS if job.is_scheduled else None
-    night = request.night if request.night is not None else (job.night or day) if full else None
-    return options(
+    detected = int(job.night) if job.night.isdecimal() else day
+    night = options.night if options.night is not None else detected if full else None
+    return Timing(
+        seed=choose_seed(options.seed, night if options.seed is None else None),
+        repeat=options.repeat,
+        retries=options.retries,
         spread=project.spread,
-        seed=request.seed,
-        night=night if request.seed is None else None,
-        repeat=request.repeat,
         control=project.control and full,
     )
 
 
-def select_by_file(project: ProjectSettings, request: RunJobOptions) -> dict[str, list[str]]:
-    """Return the arguments of ``run`` that select this job's scenarios, for each file that has some."""
-    tags = select_tags(project, request)
+def select_by_file(project: ProjectSettings, options: RunJobOptions) -> dict[str, Selection]:
+    """Return this job's selection of scenarios, for each file that has some."""
+    tags = select_tags(project, options)
     files = {name: load_scenarios_alone(Path(name)).scenarios for name in project.scenarios}
     everything = [scenario for scenarios in files.values() for scenario in scenarios]
-    if not select_scenarios(everything, patterns=request.scenarios, tags=tags, from_all_files=True):
+    if not select_scenarios(everything, patterns=options.scenarios, tags=tags, from_all_files=True):
         raise CannotRun(f"nothing was run: the selection matches none of {', '.join(one.id for one in everything)}")
     selections, before = {}, 0
     for name, scenarios in files.items():
-        patterns = [one for one in request.scenarios if any(fnmatchcase(scenario.id, one) for scenario in scenarios)]
-        count = len(select_scenarios(scenarios, patterns=patterns, tags=tags)) if patterns or not request.scenarios else 0
-        shard = request.shard or Shard(1, 1)
+        patterns = [one for one in options.scenarios if any(fnmatchcase(scenario.id, one) for scenario in scenarios)]
+        count = len(select_scenarios(scenarios, patterns=patterns, tags=tags)) if patterns or not options.scenarios else 0
+        shard = options.shard or Shard(1, 1)
         number = (shard.number - 1 - before) % shard.total + 1  # each file continues where the previous one ended
         if count >= number:
-            part = request.shard and Shard(number, min(shard.total, count))
-            selections[name] = [*options(tag=tags, shard=part), *patterns]
+            part = options.shard and Shard(number, min(shard.total, count))
+            selections[name] = Selection(patterns=tuple(patterns), tags=tags, shard=part)
         before += count
     if not selections:
-        raise UsageError(f"the shard {request.shard} has no scenario", hint="lower `shards`, and generate the pipelines again")
+        raise UsageError(f"the shard {options.shard} has no scenario", hint="lower `shards`, and generate the pipelines again")
     return selections

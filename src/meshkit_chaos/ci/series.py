@@ -13,10 +13,10 @@ import msgspec
 
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.campaign.retries import DEFAULT_RETRIES
-from meshkit_chaos.ci.steps import options
 from meshkit_chaos.ci.trusted_job import TrustedJob
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.run_request import Timing
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.open_series import OpenSeries, find_open_series
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
@@ -86,8 +86,8 @@ def select_series(series: Sequence[OpenSeries], results: Results, environment: s
     return [one for one in series if one.scenario in passed and one.file in files and one.place.contains(place)]
 
 
-def plan_series(series: OpenSeries, results: Results, *, deadline: int, retries: int | None) -> Iterator[list[str]]:
-    """Yield the options of the ``run`` commands that continue the ``results``, and end before the monotonic deadline."""
+def plan_series(series: OpenSeries, results: Results, *, deadline: int, retries: int | None) -> Iterator[Timing]:
+    """Yield the timing of the runs that continue the ``results``, and end before the monotonic deadline."""
     own = [pair for pair in zip(results.verdict.runs, results.records, strict=True) if pair[0].scenario == series.scenario]
     runs = [run for run, _ in own]
     window = max(series.window, *(run.spread or 0 for run in runs))
@@ -107,9 +107,9 @@ def plan_series(series: OpenSeries, results: Results, *, deadline: int, retries:
     if (offset := series.first_offset) is not None and offset <= (fixed or offset):
         if count_fitting(1) < 1:
             return
-        yield options(seed=seed, spread=Duration(max(window, offset)), offset=Duration(offset), repeat=1)
+        yield Timing(retries=retries, seed=seed, spread=Duration(max(window, offset)), offset=Duration(offset), repeat=1)
     # The gate counts only random offsets in a window that is wide enough, and may start again after a run that did not pass.
     counted = sum((run.spread or 0) >= series.window for run in runs)
     missing = series.runs - counted if all(run.verdict == "pass" for run in runs) else REQUIRED_PASSES
     if (count := count_fitting(missing)) > 0:
-        yield options(seed=seed, spread=Duration(window), repeat=count)
+        yield Timing(retries=retries, seed=seed, spread=Duration(window), repeat=count)

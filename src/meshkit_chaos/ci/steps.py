@@ -1,4 +1,4 @@
-"""Run the commands of a CI job, and combine their exit codes."""
+"""Run the steps of a CI job, and combine their exit codes."""
 
 from __future__ import annotations
 
@@ -14,44 +14,46 @@ from meshkit_chaos.redaction.credentials import without_password
 _LEAST_URGENT_FIRST: Final = (0, 2, 1, 4, 5, 3)
 
 
+@dataclass(frozen=True, kw_only=True)
+class Console:
+    """How a job reports to its user and to the CI agent."""
+
+    guard: Callable[[Callable[[], int]], tuple[int, bool]]
+    """Calls a step and logs any error. Returns its exit code, and whether a signal stopped it."""
+    write: Callable[[str], None]
+    send_to_agent: Callable[[str], None]
+    """Prints logging commands, which the agent executes."""
+    colour: bool
+    width: int
+
+
 @dataclass
 class Steps:
-    """The steps of one job. ``exit_code`` is the most urgent code so far, so a later success never hides a failure.
+    """The steps of one job. ``exit_code`` is the most urgent code so far, so a later success never hides a failure."""
 
-    ``execute`` runs a command line, and returns its exit code and whether a signal stopped it. ``send_to_agent`` prints logging
-    commands for the CI agent.
-    """
-
-    execute: Callable[[Sequence[str]], tuple[int, bool]]
-    send_to_agent: Callable[[str], None]
+    console: Console
     exit_code: int = 0
     stopped: bool = False
     done: list[tuple[list[str], int]] = field(default_factory=list)
 
-    def run(self, *words: str | Path, tolerate: int = 0) -> int:
-        """Print and run a command, and return its exit code. The code ``tolerate`` does not fail the job."""
-        arguments = list(map(str, words))
-        shown, level = [redact(without_password(word)) for word in arguments], logger.level
-        logger.info(f"$ meshkit-chaos {shlex.join(shown)}")
-        code, stopped = self.execute(arguments)
-        logger.setLevel(level)  # a step's --quiet ends with the step
+    def run(self, title: Sequence[str | Path], work: Callable[[], int], *, tolerate: int = 0) -> int:
+        """Run a step, and return its exit code. An error ends only the step. The code ``tolerate`` does not fail the job.
+
+        ``title`` names the command that does the same by hand, and what it acts on.
+        """
+        shown = [redact(without_password(str(word))) for word in title]
+        logger.info(f"step: {shlex.join(shown)}")
+        code, stopped = self.console.guard(work)
         self.done.append((shown, code))
         self.stopped |= stopped
         if code != tolerate:
             self.record(code)
         return code
 
+    def show(self, text: str) -> None:
+        """Print a step's result on stdout."""
+        self.console.write(text if text.endswith("\n") or not text else f"{text}\n")
+
     def record(self, code: int) -> None:
         """Count an exit code towards that of the job."""
         self.exit_code = max(self.exit_code, code, key=_LEAST_URGENT_FIRST.index)
-
-
-def options(**values: object) -> list[str]:
-    """Return command-line options. Empty values are omitted, True is a flag, and a list repeats its option."""
-    words = []
-    for key, value in values.items():
-        name = "--" + key.rstrip("_").replace("_", "-")
-        for item in value if isinstance(value, list | tuple) else (value,):
-            if item is not None and item is not False and item != "":
-                words.append(name if item is True else f"{name}={item}")
-    return words

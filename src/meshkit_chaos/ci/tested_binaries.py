@@ -10,13 +10,14 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.ci.steps import Steps, options
+from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.native_builds import BUILD_RESULT_FILE, read_build_report
+from meshkit_chaos.execution.native_builds import BUILD_RESULT_FILE, build_binaries, read_build_report
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.directory_content import copy_content, hash_content, list_build, list_content
+from meshkit_chaos.report.binary_verification_reports import format_build_report
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription
 
@@ -36,16 +37,22 @@ def build_and_keep(
     shutil.rmtree(out, ignore_errors=True)
     (out / "bin").mkdir(parents=True)
     (out / "SHA256SUMS").touch()
-    if not Path(environment).is_file() or not (declared := load_environment_file(Path(environment)).binaries):
+    if not Path(environment).is_file() or not (description := load_environment_file(Path(environment))).binaries:
         logger.info(f"{environment} has no binaries to build")
         return None
-    steps.run("native", "build", *options(env=environment, out=out, allow_commands=True))
+
+    def build() -> int:
+        report = build_binaries(description, (), out=out, variables={}, allow_commands=True)
+        steps.show(format_build_report(report))
+        return 0 if report.ok else 1
+
+    steps.run(["native", "build", f"--env={environment}"], build)
     if not (out / BUILD_RESULT_FILE).exists():
         return out
     sums = []
     for binary in read_build_report(out).binaries:
         if binary.ok and binary.facts is not None:
-            copy = _keep_copy(binary.facts, out / "bin" / binary.name, declared[binary.name])
+            copy = _keep_copy(binary.facts, out / "bin" / binary.name, description.binaries[binary.name])
             sums.append(f"{file_sha256(copy)}  bin/{copy.name}\n")
     (out / "SHA256SUMS").write_text("".join(sums), encoding="utf-8")
     return out

@@ -6,7 +6,8 @@ import importlib
 import os
 import sys
 import traceback
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Final
@@ -115,33 +116,35 @@ add_verbosity_options(cli, hidden=False)
 
 def run(arguments: Sequence[str]) -> int:
     """Run one command line and return its exit code. Only internal errors print a traceback."""
+    as_json = "--format=json" in arguments or ("--format", "json") in pairwise(arguments)
+    command = partial(cli.main, args=list(arguments), prog_name="meshkit-chaos", standalone_mode=False)
     with sanitized_output(), logging_to_stderr():
-        return run_nested(arguments)[0]
+        return run_guarded(command, errors_as_json=as_json)[0]
 
 
-def run_nested(arguments: Sequence[str]) -> tuple[int, bool]:
-    """Run a command line with the output that is already set up. Return its exit code, and whether a signal stopped it."""
+def run_guarded(work: Callable[[], object], *, errors_as_json: bool = False) -> tuple[int, bool]:
+    """Call a command or a step of a CI job, and log any error. Return the exit code, and whether a signal stopped it."""
     with tracking_exit_status() as status:
-        code, raised = _dispatch(arguments)
+        code, raised = _call(work, errors_as_json=errors_as_json)
         if raised and code != DIRTY and status.results is not None and _report_dirty_runs(status.results):
             code = DIRTY
     return INTERNAL if status.internal_error and code != DIRTY else code, status.stopped
 
 
-def _dispatch(arguments: Sequence[str]) -> tuple[int, bool]:
-    """Run the command and log any error. Return the exit code, and whether the command ended with an exception."""
+def _call(work: Callable[[], object], *, errors_as_json: bool) -> tuple[int, bool]:
+    """Return the exit code, and whether the work ended with an exception."""
     try:
-        result = cli.main(args=list(arguments), prog_name="meshkit-chaos", standalone_mode=False)
+        result = work()
     except click.ClickException as error:
         error.show()
         return USAGE, True
-    except click.Abort:
+    except (click.Abort, KeyboardInterrupt):
         note_stop_signal()
         logger.error("interrupted")
         return 2, True
     except ChaosError as error:
         _log_error(error)
-        if "--format=json" in arguments or ("--format", "json") in pairwise(arguments):
+        if errors_as_json:
             logger.error(_format_error_json(error))
         return error.exit_code, True
     except BrokenPipeError:

@@ -8,8 +8,15 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.bisect.search_orchestration import PAGE, BisectOptions, find_failed_night, run_bisect
-from meshkit_chaos.bisect.search_report import format_bisect_text
+from meshkit_chaos.bisect.search_orchestration import (
+    DEFAULT_CERTAINTY,
+    DEFAULT_RUNS,
+    BisectOptions,
+    describe_nothing_to_search,
+    describe_search,
+    find_failed_night,
+    run_bisect,
+)
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
@@ -34,7 +41,6 @@ from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.slo import Ratio
 
 _NO_GOOD_HINT: Final = "pass one with --good, or run `meshkit-chaos history pull` to fetch the shared history of runs"
-_EXIT_UNFINISHED: Final = 2
 
 
 @click.command(
@@ -49,7 +55,7 @@ _EXIT_UNFINISHED: Final = 2
 @click.option(
     "--runs",
     type=click.IntRange(min=0),
-    default=1000,
+    default=DEFAULT_RUNS,
     show_default=True,
     help="The maximum number of runs. When you resume a search, its earlier runs do not count.",
 )
@@ -57,7 +63,7 @@ _EXIT_UNFINISHED: Final = 2
 @click.option(
     "--certainty",
     metavar="SHARE",
-    default="95%",
+    default=f"{DEFAULT_CERTAINTY:.0%}",
     show_default=True,
     help="Stop when one commit is the cause with at least this probability.",
 )
@@ -171,20 +177,13 @@ def bisect_command(
     line = None if bad or branch or new else good
     night = find_failed_night(options, name, history=history, branch=branch, new=new, good=line) if has_history else None
     if night is None and (good is None or new):
-        logger.warning(_describe_nothing_to_search(name, options.file, new=new))
+        logger.warning(describe_nothing_to_search(name, options.file, new=new))
         if form == "json":
             click.echo("null")
         return 0
     result = run_bisect(options, bisect_options, night)
-    text = f"\n{format_bisect_text(result)}\nAll runs: {out / PAGE}"
-    click.echo(format_json(to_plain_data(result)) if form == "json" else text)
-    return 0 if result.is_conclusive else _EXIT_UNFINISHED
-
-
-def _describe_nothing_to_search(name: str | None, file: Path, *, new: bool) -> str:
-    failure = "new failure" if new else "failure" if name else "current failure"
-    hint = "" if new or name else "; for another scenario file, pass --file; for a resolved failure, name its scenario"
-    return f"nothing to search: the history has no {failure} of {name or file} with a commit in this environment{hint}"
+    click.echo(format_json(to_plain_data(result)) if form == "json" else describe_search(result, out))
+    return result.exit_code
 
 
 def _parse_certainty(text: str) -> float:

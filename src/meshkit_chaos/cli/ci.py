@@ -41,8 +41,9 @@ from meshkit_chaos.cli.ci_options import (
 )
 from meshkit_chaos.cli.ci_trusted import TRUSTED_COMMANDS
 from meshkit_chaos.cli.command_group import CommandGroup
-from meshkit_chaos.cli.options import ALLOW, CONTEXT, parse_duration_option
-from meshkit_chaos.execution.run_request import MAX_REPEAT, MAX_SEED
+from meshkit_chaos.cli.options import ALLOW, ALLOW_CORDON, ALLOW_UPGRADE, ALLOW_WRITES, CONTEXT, parse_duration_option
+from meshkit_chaos.cli.pipelines_init import regenerate_pipelines
+from meshkit_chaos.execution.run_request import MAX_REPEAT, MAX_SEED, Permissions
 from meshkit_chaos.project.lookup import project_or_defaults
 
 _HOLDS_SECRETS = click.option(
@@ -94,6 +95,9 @@ def ci_command(context: click.Context) -> None:
 @DEPLOYED
 @CONTEXT
 @ALLOW
+@ALLOW_WRITES
+@ALLOW_UPGRADE
+@ALLOW_CORDON
 @job_command
 def run_command(
     steps: Steps,
@@ -106,6 +110,9 @@ def run_command(
     shard: str | None,
     scenarios: str,
     allow: bool,
+    allow_writes: bool,
+    allow_upgrade: bool,
+    allow_cordon: bool,
     **others: Any,
 ) -> None:
     """Build the system, run the project's scenarios, roll back, and publish the verdict. Results go to chaos-results."""
@@ -113,11 +120,11 @@ def run_command(
     with unprivileged(project_or_defaults()):  # first, because a job that fails early must not upload an earlier pass
         set_aside_earlier_results(steps, job, allow_commands=allow)
     project = read_job_project(job, holds_secrets=holds_secrets)
-    request = RunJobOptions(
+    options = RunJobOptions(
         scenarios=tuple(scenarios.split()),
         shard=Shard.parse(shard) if shard else None,
         time_limit=parse_duration_option(time_limit, option="--time-limit"),
-        allow_commands=allow,
+        allow=Permissions(commands=allow, writes=allow_writes, upgrade=allow_upgrade, cordon=allow_cordon),
         **others,
     )
     if build:
@@ -128,14 +135,14 @@ def run_command(
                 steps,
                 job,
                 project,
-                request,
+                options,
                 build=build.strip(),
                 environment=environment,
                 cluster=cluster,
                 holds_secrets=holds_secrets,
             )
         else:
-            run_scenario_files(steps, job, project, select_targets(project, environment, cluster), request)
+            run_scenario_files(steps, job, project, select_targets(project, environment, cluster), options)
 
 
 @ci_command.command("recover", epilog="Example: meshkit-chaos ci recover")
@@ -178,7 +185,7 @@ def recover_command(
 def check_command(steps: Steps, native: bool) -> None:
     """Check a pull request: lint the project's files, policy, overrides and pipelines, and run the scenario tests."""
     with unprivileged(project_or_defaults()):
-        check_pull_request(steps, detect_job(os.environ), native=native)
+        check_pull_request(steps, detect_job(os.environ), native=native, regenerate=regenerate_pipelines)
 
 
 @ci_command.command("compare", epilog="Example: meshkit-chaos ci compare --env etcd-load.yaml --allow-commands")

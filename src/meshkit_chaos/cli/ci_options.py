@@ -12,10 +12,10 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.ci.steps import Steps
-from meshkit_chaos.cli.app import run_nested
+from meshkit_chaos.ci.steps import Console, Steps
+from meshkit_chaos.cli.app import run_guarded
 from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
-from meshkit_chaos.cli.options import FORMAT, format_json
+from meshkit_chaos.cli.options import FORMAT, format_json, print_or_discard, should_use_colour, terminal_width
 from meshkit_chaos.run.signals import handled_by
 
 TRUSTED_BRANCH = click.option(
@@ -72,7 +72,15 @@ def job_command(job: Callable[..., Mapping[str, str] | None]) -> Callable[..., i
     @functools.wraps(job)
     def command(form: str, **parameters: Any) -> int:
         """Run the job. With JSON output, the steps print on stderr."""
-        steps = Steps(run_nested, print_ci_commands)
+        steps = Steps(
+            Console(
+                guard=run_guarded,
+                write=print_or_discard,
+                send_to_agent=print_ci_commands,
+                colour=should_use_colour() and form != "json",
+                width=terminal_width(),
+            )
+        )
         with handled_by(_interrupt), contextlib.redirect_stdout(sys.stderr if form == "json" else sys.stdout):
             outputs = job(steps, **parameters)
         if form == "json":

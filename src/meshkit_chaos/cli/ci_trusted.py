@@ -38,7 +38,7 @@ from meshkit_chaos.cli.ci_options import (
     job_command,
     job_input,
 )
-from meshkit_chaos.cli.options import parse_key_values
+from meshkit_chaos.cli.gate_options import parse_subject
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.tested_digests import TESTED
 from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE
@@ -85,9 +85,9 @@ def start_command(
     stored. Pass chaos-start to `ci run`, which then runs the series. Run the scenarios even if this command fails.
     """
     SERIES.unlink(missing_ok=True)
-    request = RunJobOptions(scenarios=tuple(scenarios.split()), trigger=trigger, deployed=deployed)
+    options = RunJobOptions(scenarios=tuple(scenarios.split()), trigger=trigger, deployed=deployed)
     with _open(steps, trusted_branch, history) as job:
-        announce_run(job, request, build=(build or "").strip(), environment=environment, cluster=cluster)
+        announce_run(job, options, build=(build or "").strip(), environment=environment, cluster=cluster)
         if not build and trigger != "on-demand":
             write_series(job)
 
@@ -156,9 +156,10 @@ def gate_command(
     fields = {name.removeprefix("override_"): value.strip() for name, value in override.items()}
     if any(fields.values()) and (missing := [f"override-{name}" for name, value in fields.items() if not value]):
         raise UsageError(f"the override lacks {', '.join(missing)}", hint="fill in all five override inputs, or none")
+    digests = [part for text in digest for part in ([text] if Path(text[:200]).is_file() else text.split(",")) if part]
     request = GateRequest(
-        labels=parse_key_values(subject, option="--subject"),
-        digests=tuple(part for one in digest for part in ([one] if Path(one[:200]).is_file() else one.split(",")) if part),
+        subject=parse_subject(subject, tuple(part for part in digests if part != TESTED)),
+        tested=TESTED in digests,
         override=OverrideRequest(**fields) if any(fields.values()) else None,
         is_pipeline_input=click.get_current_context().get_parameter_source("subject") is not ParameterSource.COMMANDLINE,
     )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Final
 
 import click
 
@@ -29,8 +28,6 @@ from meshkit_chaos.cli.options import (
 from meshkit_chaos.execution.run_request import choose_seed
 from meshkit_chaos.input_files import MODULES
 from meshkit_chaos.json_codec import to_plain_data
-
-_EXIT_CODES: Final = {"pass": 0, "fail": 1, "inconclusive": 2}
 
 
 @click.command("compare", epilog="Example: meshkit-chaos compare origin/main HEAD --changed --allow-commands")
@@ -127,4 +124,4 @@ def compare_command(
     )
     result = run_comparison(options, turns, files_from=documents_of or head, selection=selection, tags=tags, changed=changed)
     click.echo(format_json(to_plain_data(result)) if form == "json" else f"\n{format_comparison_text(result)}")
-    return _EXIT_CODES[result.verdict]
+    return result.exit_code

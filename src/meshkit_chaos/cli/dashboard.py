@@ -11,13 +11,14 @@ from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json
-from meshkit_chaos.cli.project_defaults import LISTED_POLICY_FILE, existing_overrides, from_project
+from meshkit_chaos.cli.project_defaults import LISTED_POLICY_FILE, from_project
 from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES
+from meshkit_chaos.dashboard.site_export import export_with_badges
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.project_store_opener import open_history, open_project_history
-from meshkit_chaos.logs import logger
+from meshkit_chaos.project.lookup import existing_overrides
 from meshkit_chaos.text_formatting import format_count
 
 _POLICY = click.option(
@@ -53,7 +54,6 @@ _PROJECT = click.option(
     show_default=True,
     help="The project name. If the history contains a project of this name, the dashboard shows that project.",
 )
-_PAGES_PER_PROGRESS_MESSAGE = 500
 
 
 @click.group("dashboard", cls=CommandGroup, epilog="Example: meshkit-chaos dashboard export site && xdg-open site/index.html")
@@ -86,19 +86,8 @@ def dashboard_command() -> None:
 @FORMAT
 def export_command(folder: Path, history: str, artifacts: str | None, drawn: int, files: bool, form: str, **shown: Any) -> int:
     """Export the dashboard as static files into DIR, which must be new, empty or an earlier export."""
-    from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.page_router import Site  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.static_export import export_site  # noqa: PLC0415  # start-up time
-
-    def log_progress(count: int) -> None:
-        """Log the number of pages written, at regular intervals."""
-        if count % _PAGES_PER_PROGRESS_MESSAGE == 0:
-            logger.info(f"{count} pages written")
-
     with open_project_history(history, artifacts=artifacts, name=shown["project"]) as opened:
-        made_of = build_sources(opened, files=files, **shown)
-        badges = StatusFeeds(made_of).render_all_badges()
-        pages = export_site(Site(made_of), folder, progress=log_progress, max_runs=drawn, extra_files=badges)
+        pages = export_with_badges(build_sources(opened, files=files, **shown), folder, max_runs=drawn)
     if form == "json":
         click.echo(format_json({"folder": str(folder), "pages": pages}))
     else:

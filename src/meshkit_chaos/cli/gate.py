@@ -2,32 +2,30 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 
 from meshkit_chaos.cli.command_group import CommandGroup
-from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
+from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS, parse_subject
 from meshkit_chaos.cli.gate_override import override_command, revoke_command
 from meshkit_chaos.cli.history_options import HISTORY, add_history_options
-from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, parse_key_values, should_use_colour
-from meshkit_chaos.cli.project_defaults import POLICY_FILE, existing_overrides, from_project, is_given
+from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, should_use_colour
+from meshkit_chaos.cli.project_defaults import POLICY_FILE, from_project, is_given
 from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
-from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256
+from meshkit_chaos.gate.release_check_workflow import Gate, check_release
 from meshkit_chaos.gate.shared_history import find_shared_history
 from meshkit_chaos.gate.tested_digests import TESTED
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.project.lookup import current_project
+from meshkit_chaos.project.lookup import current_project, existing_overrides
 
 if TYPE_CHECKING:
-    from meshkit_chaos.gate.candidate_build_matching import Subject
     from meshkit_chaos.gate.decision_data_model import Decision
 
 EXIT_UNDECIDED = 2
@@ -125,29 +123,6 @@ def check_command(
 
         logger.info(format_headline(decision))
     return decision.exit_code
-
-
-def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
-    """Return the release candidate that the options ``--subject`` and ``--digest`` describe. Raises UsageError.
-
-    ``labels`` are KEY=VALUE texts, and each of ``digests`` is the path or SHA-256 of a binary, or MEMBER=SHA256.
-    """
-    from meshkit_chaos.gate.candidate_build_matching import Subject  # noqa: PLC0415  # start-up time
-
-    members: dict[str, str] = {}
-    files: list[str] = []
-    for digest in digests:
-        if any(
-            all(one and (Path(one).is_file() or Path(one).is_dir()) for one in paths) for paths in ([digest], digest.split("+"))
-        ):
-            files.append(file_sha256(Path(digest)))
-        elif re.fullmatch(r"(?:sha256:)?[0-9a-fA-F]{64}", digest):
-            files.append(digest.removeprefix("sha256:").lower())
-        elif "=" in digest:
-            members |= parse_key_values([digest], option="--digest")
-        else:
-            raise UsageError(f"--digest {digest!r} is neither a file nor MEMBER=SHA256", hint="for example, --digest ./meshd")
-    return Subject(pairs=parse_key_values(labels, option="--subject"), members=members, digests=tuple(files))
 
 
 def _print_decision(decision: Decision, output_format: str) -> None:

@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import click
 
+from meshkit_chaos.cli.options import parse_key_values
 from meshkit_chaos.cli.project_defaults import trust_ref
+from meshkit_chaos.errors import UsageError
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.release_check_workflow import file_sha256
 
 POLICY_REF = click.option(
     "--policy-ref",
@@ -28,3 +33,24 @@ LOG = click.option(
     show_envvar=True,
     help="The audit log of gate decisions, which `gate check --log` writes.",
 )
+
+
+def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
+    """Return the release candidate that the options ``--subject`` and ``--digest`` describe. Raises UsageError.
+
+    ``labels`` are KEY=VALUE texts, and each of ``digests`` is the path or SHA-256 of a binary, or MEMBER=SHA256.
+    """
+    members: dict[str, str] = {}
+    files: list[str] = []
+    for digest in digests:
+        if any(
+            all(one and (Path(one).is_file() or Path(one).is_dir()) for one in paths) for paths in ([digest], digest.split("+"))
+        ):
+            files.append(file_sha256(Path(digest)))
+        elif re.fullmatch(r"(?:sha256:)?[0-9a-fA-F]{64}", digest):
+            files.append(digest.removeprefix("sha256:").lower())
+        elif "=" in digest:
+            members |= parse_key_values([digest], option="--digest")
+        else:
+            raise UsageError(f"--digest {digest!r} is neither a file nor MEMBER=SHA256", hint="for example, --digest ./meshd")
+    return Subject(pairs=parse_key_values(labels, option="--subject"), members=members, digests=tuple(files))

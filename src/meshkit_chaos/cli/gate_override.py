@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
-import hashlib
 from pathlib import Path
-from typing import Any
 
 import click
 
 from meshkit_chaos.cli.ci_log_command_escaping import print_unescaped
+from meshkit_chaos.cli.gate_options import LOG
 from meshkit_chaos.cli.options import parse_duration_option, parse_pinned_subject
 from meshkit_chaos.cli.project_defaults import from_project
-from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.gate.override_draft import AcceptedResult, OverrideDraft, add_override, split_objectives
 from meshkit_chaos.gate.overrides_file_writer import (
-    append_overrides,
     append_revocation,
-    log_override,
     read_overrides_file,
-    require_second_approver,
 )
 from meshkit_chaos.input_files import OVERRIDES
-from meshkit_chaos.json_codec import encode
 from meshkit_chaos.logs import logger
 
 
@@ -80,14 +75,7 @@ from meshkit_chaos.logs import logger
     is_flag=True,
     help="Print the text that an approver must sign to approve the existing override given by --id. No file is changed.",
 )
-@click.option(
-    "--log",
-    "log",
-    type=click.Path(path_type=Path),
-    envvar="MESHKIT_CHAOS_GATE_LOG",
-    show_envvar=True,
-    help="The audit log of gate decisions, which `gate check --log` writes.",
-)
+@LOG
 def override_command(
     scenario: str,
     objectives: tuple[str, ...],
@@ -115,55 +103,30 @@ def override_command(
     The command appends one entry per objective to the overrides file. An entry takes effect after it is reviewed and merged
     into the protected branch. If you give the commit as a git ref, its hash is stored.
     """
-    objectives = tuple(dict.fromkeys(word for text in objectives for word in text.replace(",", " ").split()))
-    if not objectives:
-        raise UsageError(
-            "an override needs an OBJECTIVE",
-            hint="`gate check` prints a `gate override` command that lists the missed objectives",
-        )
+    objectives = split_objectives(objectives)
     if statement:
         return _print_statement(overrides, name, scenario, objectives[0])
-    now = SystemClock().wall_ns() // 10**9 * 10**9
-    accepted = {"within": within, "failing_runs": failing_runs, "failing_nights": failing_nights}
-    entry: dict[str, Any] = {
-        "id": name or _generate_override_id(scenario, now, (objectives, stated, accepted)),
-        "subject": parse_pinned_subject(stated),
-        "scenario": scenario,
-        "objective": objectives[0],
-        "accept": {key: value for key, value in accepted.items() if value is not None},
-        "reason": reason,
-        "ticket": ticket,
-        "author": author,
-        "approver": approver,
-        "second_approver": second_approver,
-        "created": f"{format_iso(now)[:19]}Z",
-        "expires": f"{format_iso(now + parse_duration_option(expires_in, option='--expires-in').ns)[:19]}Z",
-        "proof": {key: value for key, value in (("review", review), ("environment", environment)) if value is not None} or None,
-    }
-    missing = [key for key in ("reason", "ticket", "author", "approver", "subject", "accept") if not entry[key]]
-    if missing:
-        options = {"accept": "--within, --failing-runs or --failing-nights", "subject": "--subject commit=…"}
-        raise UsageError(f"an override needs {', '.join(options.get(key, f'--{key}') for key in missing)}")
-    given = {key: value for key, value in entry.items() if value is not None}
-    entries = [given | {"objective": one, "id": f"{given['id']}-{number}"} for number, one in enumerate(objectives, 1)]
-    entries = entries if len(entries) > 1 else [given]
-    written = append_overrides(overrides, *entries, check=lambda file: require_second_approver(file, overrides, log))
-    for one in written:
+    draft = OverrideDraft(
+        id=name,
+        subject=parse_pinned_subject(stated),
+        scenario=scenario,
+        objectives=objectives,
+        accept=AcceptedResult(within=within, failing_runs=failing_runs, failing_nights=failing_nights),
+        reason=reason,
+        ticket=ticket,
+        author=author,
+        approver=approver,
+        second_approver=second_approver,
+        expires_in=parse_duration_option(expires_in, option="--expires-in"),
+        review=review,
+        approval_record=environment,
+    )
+    for added in add_override(overrides, draft, log):
         logger.info(
-            f"{overrides}: added {one.id}; it takes effect on the protected branch, so commit it and have it reviewed and "
+            f"{overrides}: added {added.id}; it takes effect on the protected branch, so commit it and have it reviewed and "
             "merged"
         )
-        log_override(one, log, now)
     return 0
-
-
-def _generate_override_id(scenario: str, now: int, content: object) -> str:
-    """Return an id for a release gate override, made of the scenario, the time and a hash of ``content``.
-
-    The hash is needed because two commands that are pasted together run in the same second.
-    """
-    timestamp = format_iso(now)[:19].replace(":", "").replace("T", "-")
-    return f"{scenario[:34].rstrip('-')}-{timestamp}-{hashlib.sha256(encode(content)).hexdigest()[:4]}".lower()
 
 
 @click.command("revoke", epilog="Example: meshkit-chaos gate revoke slow-leader --reason 'it loses writes' --by bo")

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import click
+from msgspec import to_builtins
 
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.commit_labels import with_stored_commit
@@ -18,8 +19,8 @@ from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.gate.stored_decisions import store_decision
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
-from meshkit_chaos.history.evidence_archives import REPAIR_HINT
 from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG
+from meshkit_chaos.history.operations import Imported, describe_imports, import_results, reject_import
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.result_comparison import compare_results
 from meshkit_chaos.history.result_grouping_by_cluster import build_labels, cluster_of, deciding_result
@@ -38,13 +39,6 @@ from meshkit_chaos.report.history_text import (
 from meshkit_chaos.text_formatting import format_count
 
 EXIT_PROBLEMS: Final = 2
-_IMPORT_OUTCOMES: Final = {
-    "new": "imported",
-    "decision": "imported",
-    "grew": "replaced a less complete copy",
-    "known": "already imported",
-    "older": "skipped: a more complete copy is already imported",
-}
 
 
 class _HistoryGroup(CommandGroup):
@@ -87,30 +81,24 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
 
     Exits with code 2 if a directory is damaged or could not be imported. The other directories are still imported.
     """
-    results: list[dict[str, str]] = []
     with open_history(history, artifacts=artifacts, make=True) as opened:
-        for out in outs:
-            try:
-                if out.is_file() and not (out.parent / INVOCATION_LOG).exists():
-                    decision = read_decision_file(out, detect_project())
-                    results.append({"out": str(out), "how": "decision", "name": store_decision(opened.store, decision)})
-                    continue
-                added = opened.add(out, documents=render_reports)
-            except ChaosError as error:
-                logger.warning(f"{out}: rejected: {error.message}\nhint: {error.hint}")
-                results.append({"out": str(out), "how": "refused", "why": error.message})
-                continue
-            results.append({"out": str(out), "how": added.status, "invocation": added.invocation, "bundle": added.bundle})
-            if added.problem:
-                logger.warning(f"{out}: stored, but the gate is closed for its build: {added.problem}\nhint: {REPAIR_HINT}")
-                results[-1]["why"] = added.problem
-    taken = [one for one in results if one["how"] != "refused"]
+        imports = [_import(opened, out) for out in outs]
     if form == "json":
-        click.echo(format_json(results))
+        click.echo(format_json(to_builtins(imports)))
     else:
-        for one in taken:
-            click.echo(f"{one.get('invocation', 'decision')}  {_IMPORT_OUTCOMES[one['how']]}  {one['out']}")
-    return EXIT_PROBLEMS if any("why" in one for one in results) else 0
+        click.echo(describe_imports(imports), nl=False)
+    return EXIT_PROBLEMS if any(imported.why for imported in imports) else 0
+
+
+def _import(history: History, out: Path) -> Imported:
+    if not out.is_file() or (out.parent / INVOCATION_LOG).exists():
+        return import_results(history, out, documents=render_reports)
+    try:
+        return Imported(
+            out=str(out), how="decision", name=store_decision(history.store, read_decision_file(out, detect_project()))
+        )
+    except ChaosError as error:
+        return reject_import(out, error)
 
 
 @history_command.command("list", epilog="Example: meshkit-chaos history list --subject branch=main --limit 5")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import getpass
-from contextlib import nullcontext
 from pathlib import Path
 
 import click
@@ -15,20 +14,13 @@ from meshkit_chaos.cli.project_defaults import is_given
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.shared_history import find_shared_history
+from meshkit_chaos.history.operations import prune_results
 from meshkit_chaos.history.project_store_opener import open_history
-from meshkit_chaos.history.remote_project_area import open_project_area
 from meshkit_chaos.history.repair import repair_history
 from meshkit_chaos.history.retention_cleanup import (
     OldBundle,
     RetentionRules,
-    drop_files,
-    drop_reports,
-    find_expired_deliveries,
-    find_old_bundles,
-    find_old_logs,
-    remove_deliveries,
 )
-from meshkit_chaos.history.stored_files import StoredFiles
 from meshkit_chaos.history.verification_and_index_rebuild import CheckReport, rebuild_index, verify_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project
@@ -170,27 +162,16 @@ def prune_command(
         baseline=regression.baseline.subject if regression else None,
         keep_subjects={key: value for key, _, value in (text.partition("=") for text in keep_subject)},
     )
-    with (
-        open_history(history, artifacts=artifacts, make=bool(remote)) as opened,
-        open_project_area(remote, opened, register=False) if remote else nullcontext(opened.store) as store,
-    ):
-        stored, now = StoredFiles(store, store.names()), opened.clock.wall_ns()
-        old, logs = list(find_old_bundles(stored, rules, now=now)), find_old_logs(stored, rules, now=now)
-        going = [one.record for one in old if not one.kept]
-        deliveries = () if remote else find_expired_deliveries(opened, rules)
-        files = drop_files(stored, going, logs) if yes else 0
-        files += drop_reports(opened) + remove_deliveries(opened, deliveries) if yes and not remote else 0
+    with open_history(history, artifacts=artifacts, make=bool(remote)) as opened:
+        pruned = prune_results(opened, remote or "", rules, delete=yes)
     if form == "json":
-        which = [{"invocation": one.record.invocation.invocation, "kept": one.kept, "goes": not one.kept} for one in old]
-        counts = {"deliveries": len(deliveries), "logs": len(logs), "files": files}
+        which = [{"invocation": old.record.invocation.invocation, "kept": old.kept, "goes": not old.kept} for old in pruned.old]
+        counts = {"deliveries": pruned.deliveries, "logs": pruned.logs, "files": pruned.files}
         click.echo(format_json({"done": yes, "invocations": which, **counts}))
         return 0
-    for line in align_columns([_format_prune_row(one) for one in old]) if old else ():
+    for line in align_columns([_format_prune_row(old) for old in pruned.old]) if pruned.old else ():
         click.echo(line)
-    did = f"pruned; {format_count(files, 'file')} removed" if yes else "would be pruned; add --yes to prune"
-    records = f" and {format_count(len(deliveries), 'delivery record')}" if deliveries else ""
-    records += f" and the logs of {len(logs)}" if logs else ""
-    click.echo(f"{format_count(len(going), 'bundle')}{records} {did}")
+    click.echo(pruned.describe())
     return 0
 
 

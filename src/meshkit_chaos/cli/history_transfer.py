@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -12,24 +11,16 @@ from meshkit_chaos.cli.history import EXIT_PROBLEMS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.cli.project_defaults import require_remote
-from meshkit_chaos.durable_files import write_derived
-from meshkit_chaos.errors import HistoryProblem, UsageError
+from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
-from meshkit_chaos.gate.commit_name_resolution import full_hash
+from meshkit_chaos.gate.commit_name_resolution import with_full_hashes
 from meshkit_chaos.history.bundle_evaluation import no_documents
-from meshkit_chaos.history.evidence_archives import unpack_bundle, write_evidence
-from meshkit_chaos.history.file_store import blob_path
-from meshkit_chaos.history.member_log_archives import read_logs
-from meshkit_chaos.history.partial_pull import PartialPull
+from meshkit_chaos.history.operations import PullScope, Transfer, export_results, pull_results, push_results
 from meshkit_chaos.history.project_store_opener import open_history
-from meshkit_chaos.history.remote_project_area import open_project_area
-from meshkit_chaos.history.remote_pull import pull
-from meshkit_chaos.history.remote_push import TransferReport, push
-from meshkit_chaos.logs import logger
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.result_import_and_storage import History
+    pass
 
 _REMOTE = click.argument("remote", metavar="[REMOTE]", required=False, callback=require_remote)
 
@@ -44,8 +35,8 @@ def push_command(remote: str, history: str, artifacts: str | None, form: str) ->
 
     A missing git branch is created as an orphan branch, separate from the source code. Concurrent pushes are safe.
     """
-    with open_history(history, artifacts=artifacts) as opened, open_project_area(remote, opened, register=True) as shelf:
-        return _print_transfer(push(opened, shelf), f"pushed to {shelf.where}", form)
+    with open_history(history, artifacts=artifacts) as opened:
+        return _print_transfer(push_results(opened, remote), form)
 
 
 @click.command("pull", epilog="Example: meshkit-chaos history pull git:origin#chaos-history")
@@ -98,58 +89,26 @@ def pull_command(
     if since and passes_since:
         raise UsageError("--since and --passes-since cannot be combined", hint="remove --since, which also skips failures")
     window = parse_duration_option(passes_since, option="--passes-since") if passes_since else None
-    labels = tuple(
-        label for commit in commits if commit.strip() for label in (commit, full_hash(commit.strip(), Path())) if label
+    scope = PullScope(
+        since=parse_duration_option(since, option="--since") if since else None,
+        passes_since=window,
+        commits=with_full_hashes(commits),
+        logs=not no_logs,
     )
-    with (
-        open_history(history, artifacts=artifacts, make=True) as opened,
-        open_project_area(remote, opened, register=False) as shelf,
-    ):
-        oldest = opened.clock.wall_ns() - parse_duration_option(since, option="--since").ns if since else 0
-        make = render_reports if documents else no_documents
-        recent = opened.clock.wall_ns() - window.ns if window else 0
-        partial = PartialPull(since=recent, commits=labels) if window or labels else None
-        pulled = pull(opened, shelf, since=oldest, partial=partial, logs=not no_logs, documents=make)
-        return _print_transfer(pulled, f"pulled from {shelf.where}", form)
-
-
-def _print_transfer(transferred: TransferReport, action: str, output_format: str) -> int:
-    """Print what a push or pull of the run history copied. Return exit code 2 if anything was rejected, and 0 otherwise."""
-    for name, why in transferred.refused:
-        logger.warning(f"{name}: rejected: {why}")
-    for name in transferred.repaired:
-        logger.info(f"{name}: replaced a damaged copy")
-    if output_format == "json":
-        rejected = [{"name": name, "why": why} for name, why in transferred.refused]
-        counts = {
-            "invocations": transferred.invocations,
-            "marks": transferred.marks,
-            "deliveries": transferred.deliveries,
-            "logs": transferred.logs,
-        }
-        click.echo(format_json({**counts, "decisions": transferred.decisions, "refused": rejected}))
-    else:
-        records = f", {format_count(transferred.deliveries, 'delivery record')}" if transferred.deliveries else ""
-        records += f", {format_count(transferred.decisions, 'decision')}" if transferred.decisions else ""
-        records += f", logs of {transferred.logs}" if transferred.logs else ""
-        click.echo(
-            f"{format_count(transferred.invocations, 'invocation')} and {format_count(transferred.marks, 'mark')}{records} "
-            f"{action}"
+    with open_history(history, artifacts=artifacts, make=True) as opened:
+        return _print_transfer(
+            pull_results(opened, remote, scope, documents=render_reports if documents else no_documents), form
         )
-    return EXIT_PROBLEMS if transferred.refused else 0
 
 
-def _read_member_logs(history: History, invocation: str) -> Mapping[str, bytes]:
-    """Return the stored member logs of an invocation, by file name.
-
-    Missing logs are not an error. Altered logs are skipped with a warning, because logs are not part of the evidence.
-    """
-    try:
-        logs = read_logs(history.database, history.store, invocation)
-    except HistoryProblem as problem:
-        logger.warning(f"{invocation}: its logs were skipped: {problem.message}")
-        return {}
-    return logs.data if logs is not None else {}
+def _print_transfer(transfer: Transfer, output_format: str) -> int:
+    if output_format == "json":
+        report = transfer.report
+        counts = {name: getattr(report, name) for name in ("invocations", "marks", "deliveries", "logs", "decisions")}
+        click.echo(format_json({**counts, "refused": [{"name": name, "why": why} for name, why in report.refused]}))
+    else:
+        click.echo(transfer.describe())
+    return transfer.exit_code
 
 
 @click.command("export", epilog="Example: meshkit-chaos history export old-results 01KDVDNA006AZDBMR4JV1NWV0A")
@@ -162,24 +121,9 @@ def export_command(folder: Path, names: tuple[str, ...], history: str, artifacts
     all results are exported. `judge`, `report` and `history import` can read the directories.
     """
     with open_history(history, artifacts=artifacts) as opened:
-        bundles = opened.bundles()
-        if unknown := [name for name in names if name not in bundles]:
-            raise UsageError(f"the history has no invocation {unknown[0]}", hint="`meshkit-chaos history list` lists them")
-        stored = opened.store.names("runs")
-        chosen = [name for name in names or sorted(bundles) if bundles[name] in stored]
-        if absent := len(names or bundles) - len(chosen):
-            logger.warning(f"warning: skipped {format_count(absent, 'invocation')} whose bundle was dropped or not pulled")
-        if taken := [name for name in chosen if (folder / name).exists()]:
-            raise UsageError(
-                f"{folder / taken[0]} already exists", hint="choose another directory; existing results are never overwritten"
-            )
-        for name in chosen:
-            write_evidence(unpack_bundle(bundles[name], opened.store.read(bundles[name])), folder / name)
-            write_evidence(_read_member_logs(opened, name), folder / name)
-            for row in opened.documents(name):
-                write_derived(folder / name / row["name"], opened.store.read(blob_path(row["digest"])))
+        chosen = export_results(opened, folder, names)
     if form == "json":
         click.echo(format_json([str(folder / name) for name in chosen]))
     else:
         click.echo(f"{format_count(len(chosen), 'invocation')} exported to {folder}")
-    return EXIT_PROBLEMS if names and absent else 0
+    return EXIT_PROBLEMS if len(chosen) < len(names) else 0

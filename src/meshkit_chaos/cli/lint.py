@@ -7,12 +7,10 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.authoring.lint_by_file_type import lint_files
-from meshkit_chaos.cli.app import USAGE
+from meshkit_chaos.authoring.lint_by_file_type import lint_files, summarize_lint
 from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.options import format_json
-from meshkit_chaos.logs import logger
-from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.errors import Problem
 from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems
 
 
@@ -53,17 +51,16 @@ def lint_command(
     Exits with code 0 if there are no errors, even if there are warnings, and with code 4 otherwise.
     """
     problems, sources = lint_files(files, environment=environment, exposition=exposition, live=live, target=target)
-    match form:
+    print_problems(problems, sources, form)
+    return summarize_lint(problems, sources)
+
+
+def print_problems(problems: list[Problem], sources: dict[str, bytes], output_format: str) -> None:
+    """Print problems as JSON, as GitHub annotations, or as text that quotes the ``sources``."""
+    match output_format:
         case "json":
             click.echo(format_json([dataclasses.asdict(problem) for problem in problems]))
         case "github":
             print_ci_commands(github_annotations(problems))
         case _:
             click.echo(render_problems(problems, sources), nl=False)
-    errors = sum(problem.severity == "error" for problem in problems)
-    logger.info(
-        ", ".join(
-            (format_count(len(sources), "file"), format_count(errors, "error"), format_count(len(problems) - errors, "warning"))
-        )
-    )
-    return USAGE if errors else 0

@@ -13,12 +13,13 @@ from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.history_options import add_history_options
-from meshkit_chaos.cli.notify_options import EXIT_UNDELIVERED, ROUTES_OPTION, format_next_attempt, serialize_outbox_entry
+from meshkit_chaos.cli.notify_options import ROUTES_OPTION, format_next_attempt, serialize_outbox_entry
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import load_sibling_labels, read_document
 from meshkit_chaos.logs import logger
+from meshkit_chaos.notify.operations import EXIT_UNDELIVERED
 from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.text_formatting import format_count

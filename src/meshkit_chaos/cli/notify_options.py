@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from meshkit_chaos.cli.project_defaults import existing_overrides, from_project
+from meshkit_chaos.cli.project_defaults import from_project
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.input_files import OVERRIDES, ROUTES
 from meshkit_chaos.json_codec import to_plain_data
-from meshkit_chaos.logs import logger
-from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.notify.operations import DEFAULT_LEASE, DEFAULT_WAIT
+from meshkit_chaos.project.lookup import existing_overrides
 
 if TYPE_CHECKING:
     from meshkit_chaos.notify.outbox import OutboxRow
@@ -34,7 +33,6 @@ OVERRIDES_OPTION = click.option(
     help=f"Also notify about overrides in this file that expire soon.  [default: {OVERRIDES}, if it exists]",
 )
 
-EXIT_UNDELIVERED: Final = 2
 ROUTES_OPTION = click.option(
     "--routes",
     "routes",
@@ -46,35 +44,19 @@ ROUTES_OPTION = click.option(
 )
 WAIT = click.option(
     "--wait",
-    default="2m",
+    default=str(DEFAULT_WAIT),
     show_default=True,
     metavar="DURATION",
     help="How long to keep retrying messages that are not delivered immediately.",
 )
 
-DEFAULT_LEASE: Final = "30s"
-"""With a tracker's default ``lag``, this is shorter than the default wait, so a job can finish a killed job's message."""
 LEASE = click.option(
     "--lease",
-    default=DEFAULT_LEASE,
+    default=str(DEFAULT_LEASE),
     show_default=True,
     metavar="DURATION",
     help="If this process is killed while it sends a message, let other processes take over the message after DURATION.",
 )
-
-
-def report_deliveries(entries: Sequence[OutboxRow], now: int) -> int:
-    """Log undelivered notifications and a summary. Return exit code 0 if every due one was delivered, and 2 otherwise."""
-    undelivered = [one for one in entries if one.needs_attention(now)]
-    for delivery in (one.delivery for one in undelivered):
-        logger.warning(
-            f"{delivery.action.key}: {delivery.state} for {delivery.action.channel}: {delivery.error or 'not tried yet'}"
-        )
-    delivered = sum(one.delivery.state == "delivered" for one in entries)
-    logger.info(
-        f"{format_count(delivered, 'message')} delivered" + (f", {len(undelivered)} not delivered" if undelivered else "")
-    )
-    return EXIT_UNDELIVERED if undelivered else 0
 
 
 def format_next_attempt(entry: OutboxRow, now: int) -> str:

@@ -8,44 +8,28 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from meshkit_chaos.cli.history_options import add_history_options
-from meshkit_chaos.cli.notify_options import (
-    DECISION,
-    DEFAULT_LEASE,
-    EXIT_UNDELIVERED,
-    LEASE,
-    OVERRIDES_OPTION,
-    ROUTES_OPTION,
-    WAIT,
-    report_deliveries,
-    serialize_outbox_entry,
-)
+from meshkit_chaos.cli.notify_options import DECISION, LEASE, OVERRIDES_OPTION, ROUTES_OPTION, WAIT, serialize_outbox_entry
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.cli.project_defaults import POLICY_FILE
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_override_decisions
-from meshkit_chaos.history.current_project import detect_project
-from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.delivery_types import Delivered, MaybeDelivered, Rejected, RetryLater
+from meshkit_chaos.notify.operations import (
+    EXIT_UNDELIVERED,
+    Flushed,
+    OutboxOptions,
+    flush_outbox,
+    send_notifications,
+    watch_nightly_run,
+)
 from meshkit_chaos.notify.pending_message_delivery import (
     build_test_action,
-    earlier_rejections,
-    send_pending,
-    store_delivery_records,
 )
-from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
-from meshkit_chaos.notify.trigger_event_builders import (
-    build_gate_triggers,
-    build_missing_nightly_trigger,
-    enqueue,
-    enqueue_notifications,
-)
+from meshkit_chaos.notify.routes_file import open_channel, read_routes
 
 if TYPE_CHECKING:
-    from meshkit_chaos.history.result_import_and_storage import History
     from meshkit_chaos.notify.delivery_types import SendOutcome
-    from meshkit_chaos.notify.result_import_and_enqueue import EnqueueResult
 
 
 _OUTCOMES: Final = {Delivered: "delivered", RetryLater: "again", MaybeDelivered: "unsure", Rejected: "refused"}
@@ -82,49 +66,16 @@ def send_command(
 
     if not results and not decisions:
         raise UsageError("there is nothing to notify about", hint="pass results directories, invocation ids or --decision")
-    parse_duration_option(wait, option="--wait")
-    routes_file = read_routes(routes)
-    project = detect_project(routes_file.routing.project)
-    made = [read_decision_file(file, project) for file in decisions]
-    used = read_override_decisions(decisions, project)
-    triggers = build_gate_triggers(routes_file.routing, made, overrides, override_decisions=used)
-    with open_history(history, artifacts=artifacts, make=True, project=project) as opened:
-        decided, refused = enqueue_notifications(opened, routes_file, results=results, decisions=made, triggers=triggers)
-        return max(
-            _flush_outbox(opened, routes_file, decided, wait=wait, output_format=form), EXIT_UNDELIVERED if refused else 0
-        )
-
-
-def _flush_outbox(
-    history: History,
-    routes_file: RoutesFile,
-    decided: EnqueueResult,
-    *,
-    wait: str,
-    lease: str = DEFAULT_LEASE,
-    output_format: str,
-) -> int:
-    """Send the pending notifications and report the outcome. Return exit code 0 if all due ones were delivered, or else 2.
-
-    ``decided`` holds the notifications that were just queued. ``wait`` is how long to keep retrying, and ``lease`` is the time
-    after which other processes take over a message if this one is killed.
-    """
-    from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
-
-    for action in decided.new:
-        logger.info(f"{action.channel}: {action.occasion}: {action.message.title}\n  why   {action.reason}")
-    outbox = Outbox(history.database)
-    entries = send_pending(
-        history,
-        routes_file,
-        wait=parse_duration_option(wait, option="--wait"),
-        lease=parse_duration_option(lease, option="--lease"),
+    outbox = OutboxOptions(
+        routes=routes, history=history, artifacts=artifacts, wait=parse_duration_option(wait, option="--wait")
     )
-    entries += earlier_rejections(outbox, decided.about, {one.delivery.action.key for one in entries})
-    now = history.database.retry(outbox.current_time) if entries else 0
+    return _print_flush(send_notifications(outbox, results, decisions, overrides), form)
+
+
+def _print_flush(flushed: Flushed, output_format: str) -> int:
     if output_format == "json":
-        click.echo(format_json([serialize_outbox_entry(one, now) for one in entries]))
-    return report_deliveries(entries, now)
+        click.echo(format_json([serialize_outbox_entry(entry, flushed.now) for entry in flushed.entries]))
+    return flushed.exit_code
 
 
 @click.command("flush", epilog="Example: meshkit-chaos notify flush --wait 5m")
@@ -138,13 +89,14 @@ def flush_command(routes: Path, history: str, artifacts: str | None, wait: str, 
 
     Exits with code 2 if a message that was due has not been delivered.
     """
-    from meshkit_chaos.notify.result_import_and_enqueue import EnqueueResult  # noqa: PLC0415  # start-up time
-
-    for text, option in ((wait, "--wait"), (lease, "--lease")):
-        parse_duration_option(text, option=option)
-    routes_file = read_routes(routes)
-    with open_history(history, artifacts=artifacts, project=detect_project(routes_file.routing.project)) as opened:
-        return _flush_outbox(opened, routes_file, EnqueueResult(), wait=wait, lease=lease, output_format=form)
+    outbox = OutboxOptions(
+        routes=routes,
+        history=history,
+        artifacts=artifacts,
+        wait=parse_duration_option(wait, option="--wait"),
+        lease=parse_duration_option(lease, option="--lease"),
+    )
+    return _print_flush(flush_outbox(outbox), form)
 
 
 @click.command("watch", epilog="Example: meshkit-chaos notify watch --policy chaos-gate.yaml")
@@ -167,13 +119,10 @@ def watch_command(policy: Path, routes: Path, history: str, artifacts: str | Non
     Run this command on its own schedule, after the grace period of the nightly run. The command fails only if the notification
     cannot be delivered, not because a nightly run is missing.
     """
-    parse_duration_option(wait, option="--wait")
-    routes_file = read_routes(routes)
-    decide = build_missing_nightly_trigger(routes_file.routing, policy, report=logger.info)
-    with open_history(history, artifacts=artifacts, make=True, project=detect_project(routes_file.routing.project)) as opened:
-        decided = enqueue(opened, decide)
-        store_delivery_records(opened, decided.changed_keys)
-        return _flush_outbox(opened, routes_file, decided, wait=wait, output_format=form)
+    outbox = OutboxOptions(
+        routes=routes, history=history, artifacts=artifacts, wait=parse_duration_option(wait, option="--wait")
+    )
+    return _print_flush(watch_nightly_run(outbox, policy), form)
 
 
 @click.command("test", epilog="Example: meshkit-chaos notify test chat --routes chaos-notify.yaml")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import sys
 from collections.abc import Sequence
 from functools import partial
@@ -16,6 +17,7 @@ import click
 from meshkit_chaos.cli.ci_log_command_escaping import escape_ci_commands_in_json
 from meshkit_chaos.cli.project_defaults import SCENARIO_FILE, fallback_environment, from_project
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.logs import logger
 from meshkit_chaos.redaction.credentials import MASK
 from meshkit_chaos.slo.quantities import Duration
 from meshkit_chaos.text_formatting import PLACEHOLDER
@@ -200,3 +202,17 @@ OUT = partial(
 def should_use_colour() -> bool:
     """Return whether stdout is a terminal that supports colour, and NO_COLOR is not set."""
     return sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+
+
+def terminal_width() -> int:
+    return shutil.get_terminal_size((100, 24)).columns
+
+
+def print_or_discard(output: str | bytes) -> None:
+    """Print on stdout. If it is closed, discard this and all later output, so that the exit code is not lost."""
+    try:
+        click.echo(output, nl=False)
+    except OSError as error:
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        if not isinstance(error, BrokenPipeError):
+            logger.warning(f"the output could not be printed: {error.strerror}")

@@ -11,8 +11,8 @@ import click
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.linked_worktrees import with_history_folder
 from meshkit_chaos.input_files import named_environment_file, read_document
-from meshkit_chaos.project.lookup import current_project, project_or_defaults, reading_project_at
-from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings, is_file_name, is_remote
+from meshkit_chaos.project.lookup import current_project, default_environment, project_or_defaults, reading_project_at
+from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings, is_remote
 
 Callback = Callable[[click.Context, click.Parameter, Any], Any]
 
@@ -86,24 +86,11 @@ def require_build_environment(context: click.Context, parameter: click.Parameter
     return named or project.folder / project.environments[0]
 
 
-def existing_overrides(project: ProjectSettings) -> Path | None:
-    """Return the project's overrides file, if a command in this directory would not find it by itself."""
-    return project.overrides_file if project.folder != Path() and project.overrides_file.is_file() else None
-
-
 def fallback_environment(project: ProjectSettings) -> str:
-    """Return the project's first environment, unless the scenario file names its own.
-
-    The project lists the environments of CI, which may be shared. A local run must not move there unnoticed.
-    """
+    """Return the default environment of the current command's scenario file."""
     given = click.get_current_context().params
     file = given.get("file") or next(iter(given.get("scenario_files", ())), None)
-    if not project.environments or not isinstance(file, Path) or not file.is_file():
-        return ""
-    first = project.environments[0]
-    if named_environment_file(file, read_document(file)):
-        return ""
-    return str(project.folder / first) if is_file_name(first) else first
+    return default_environment(project, file) if isinstance(file, Path) else ""
 
 
 def is_given(context: click.Context, name: str) -> bool:

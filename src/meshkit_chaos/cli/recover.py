@@ -13,6 +13,7 @@ from meshkit_chaos.errors import (
     EnvironmentDirty,
 )
 from meshkit_chaos.execution.crashed_run_cleanup import RecoverCommandOptions, recover
+from meshkit_chaos.execution.run_request import Locking
 from meshkit_chaos.input_files import load_environment_file
 
 _NOTHING_TO_RECOVER: Final = (
@@ -70,14 +71,14 @@ def recover_command(
 
     Exits with code 0 if TARGET is clean afterwards, and with code 3 otherwise.
     """
-    waiting = parse_duration_option(wait, option="--wait")
-    if document is None and target is not None and target.endswith((".yaml", ".yml")) and Path(target).is_file():
-        document, target = Path(target), None
-    described = load_environment_file(document) if document is not None else None
-    recovery_options = RecoverCommandOptions(
-        allow_commands=allow, description=described, variables=parse_key_values(given, option="--var"), accept=accepts
+    locking = Locking(wait=parse_duration_option(wait, option="--wait"), history=history, lease=lease_name)
+    options = RecoverCommandOptions(
+        allow_commands=allow,
+        description=load_environment_file(document) if document is not None else None,
+        variables=parse_key_values(given, option="--var"),
+        accept=accepts,
     )
-    recovered = recover(target, recovery_options, history=history, lease=lease_name, wait=waiting)
+    recovered = recover(target, options, locking)
     if form == "json":
         click.echo(format_json([{"run": str(one.run), "left": list(one.left), "said": one.message} for one in recovered]))
     else:

@@ -42,7 +42,7 @@ from meshkit_chaos.execution.run_request import (
     Timing,
     choose_seed,
 )
-from meshkit_chaos.gate.retest import list_known_failures, open_required_tests, plan_retest, read_known_failures
+from meshkit_chaos.gate.retest import plan_retest, read_known_failures
 from meshkit_chaos.project.lookup import project_or_defaults
 
 
@@ -195,8 +195,15 @@ def run_command(
     if deployed is None:  # what a pipeline deploys is its own commit, and not the one that --build names
         deployed = False if build else project_or_defaults().deployed or None
     if build:
-        git, policy = open_required_tests(build, policy_ref=policy_ref, branch=labels.get("branch", ""))
-        retest, known = plan_retest(git, policy, file, environment, patterns=selection, tags=tags), list_known_failures(policy)
+        retest, known = plan_retest(
+            build,
+            policy_ref=policy_ref,
+            branch=labels.get("branch", ""),
+            file=file,
+            environment=environment,
+            patterns=selection,
+            tags=tags,
+        )
     else:
         retest, known = None, read_known_failures()
     tested = BuildUnderTest(labels=labels, deployed=deployed, retest=retest)

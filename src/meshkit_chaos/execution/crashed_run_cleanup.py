@@ -7,7 +7,7 @@ import contextlib
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
@@ -40,6 +40,8 @@ from meshkit_chaos.execution.busy_retry import retry_while_busy
 from meshkit_chaos.execution.environment_ids import choose_environment_id, find_namesakes, identify_system, registered_system
 from meshkit_chaos.execution.persistent_environment_runs import attach_environment
 from meshkit_chaos.execution.recorded_credentials import restore_environment
+from meshkit_chaos.execution.run_request import Locking
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.judge.final_environment_state import determine_environment_state
 from meshkit_chaos.logs import logger
 from meshkit_chaos.run.fault_rollback_verification import BUILD_DIFFERENCES, SETTING_DIFFERENCE
@@ -76,9 +78,9 @@ class RecoverCommandOptions:
     """
 
     allow_commands: bool
-    description: EnvironmentDescription | None
-    variables: dict[str, str]
-    accept: bool
+    description: EnvironmentDescription | None = None
+    variables: dict[str, str] = field(default_factory=dict)
+    accept: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -95,14 +97,15 @@ class RecoveredRun:
     seen: bool = False
 
 
-def recover(
-    target: str | None, options: RecoverCommandOptions, *, history: str, lease: str | None, wait: Duration
-) -> list[RecoveredRun]:
+def recover(target: str | None, options: RecoverCommandOptions, locking: Locking) -> list[RecoveredRun]:
     """Roll back the faults that crashed runs left behind, and return the result for each run.
 
-    ``target`` is a run directory, a results directory or an environment id. By default, every registered environment is
-    recovered, and every environment that a run in the default results directory deployed.
+    ``target`` is a run directory, a results directory, an environment id or an environment file. By default, every registered
+    environment is recovered, and every environment that a run in the default results directory deployed.
     """
+    history, lease, wait = locking.history, locking.lease, locking.wait
+    if options.description is None and target is not None and target.endswith((".yaml", ".yml")) and Path(target).is_file():
+        options, target = replace(options, description=load_environment_file(Path(target))), None
     if options.description is not None and target == options.description.name and not Path(target).exists():
         # The file shows which of the systems with this name is meant.
         target = None if identify_system(options.description, options.variables) else target

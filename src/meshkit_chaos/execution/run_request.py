@@ -116,6 +116,26 @@ class RunRequest:
     """The objectives that the gate's policy expects to fail, by scenario. They neither end nor cause retries."""
     out: Path | None = None
 
+    def to_arguments(self) -> Iterator[str]:
+        """Yield the arguments of ``meshkit-chaos run`` with which a user can repeat this request. A retest is left out."""
+        selection, timing = self.selection, self.timing
+        values: list[tuple[str, object]] = [
+            ("file", self.target.file),
+            ("built", self.target.built),
+            ("out", self.out),
+            *(("subject", f"{key}={value}") for key, value in self.build.labels.items()),
+            *(("tag", tag) for tag in selection.tags),
+            ("shard", selection.shard),
+            *((name, getattr(timing, name)) for name in ("seed", "repeat", "retries", "spread", "offset")),
+        ]
+        yield from (f"--{name}={value}" for name, value in values if value is not None)
+        yield from self.target.to_arguments()
+        if timing.control:
+            yield "--control"
+        if self.build.deployed is not None:
+            yield "--deployed" if self.build.deployed else "--detected"
+        yield from selection.patterns
+
 
 def choose_seed(seed: int | None, night: int | None) -> int:
     """Return the random seed for a run: ``seed``, one derived from the nightly run's number ``night``, or a new one.

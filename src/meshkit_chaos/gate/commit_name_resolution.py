@@ -27,6 +27,11 @@ def full_hash(name: str, folder: Path) -> str:
     )
 
 
+def with_full_hashes(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Return each commit's name and its hash, because a history may have stored either."""
+    return tuple(label for name in names if name.strip() for label in (name, full_hash(name.strip(), Path())) if label)
+
+
 def pin_subject(labels: dict[str, str], folder: Path) -> dict[str, str]:
     """Return the labels that identify a build, with git names that can move replaced, ready to be stored.
 

@@ -36,12 +36,12 @@ _KEYS_OF_THE_BUILD: Final = ("name", "ready")
 def read_known_failures() -> dict[str, tuple[str, ...]]:
     """Return the project's known failures. A missing or broken policy has none, and is reported by `lint` and the gate."""
     try:
-        return list_known_failures(read_policy(find_project(Path()).policy_file, None))
+        return _list_known_failures(read_policy(find_project(Path()).policy_file, None))
     except ChaosError:
         return {}
 
 
-def list_known_failures(policy: Policy) -> dict[str, tuple[str, ...]]:
+def _list_known_failures(policy: Policy) -> dict[str, tuple[str, ...]]:
     """Return the objectives that are expected to fail, by scenario."""
     return {known.scenario: tuple(policy.known_failures_of(known.scenario)) for known in policy.known_failures}
 
@@ -77,18 +77,27 @@ def choose_scenarios(
 
 
 def plan_retest(
-    git: GitScenarios, policy: Policy, file: Path, environment: str | None, *, patterns: Sequence[str], tags: Sequence[str] = ()
-) -> Retest:
-    """Plan a run of the selected scenarios of one file, in ``environment`` or else in the one that they name.
+    build: str,
+    *,
+    policy_ref: str | None,
+    branch: str,
+    file: Path,
+    environment: str | None,
+    patterns: Sequence[str],
+    tags: Sequence[str],
+) -> tuple[Retest, dict[str, tuple[str, ...]]]:
+    """Plan a run of the selected scenarios of one file on a commit. Also return the protected branch's known failures.
 
-    Raises CannotRun if the file has no such scenario.
+    Raises UsageError, and CannotRun if the file has no such scenario.
     """
+    git, policy = open_required_tests(build, policy_ref=policy_ref, branch=branch)
     name = git.checkout.name_of(file)
     in_file = [defined for defined in git.required.defined if defined.file == name]
     if not (chosen := choose_scenarios(git, policy, in_file, patterns=patterns, tags=tags)):
         known = format_list(f"{defined.scenario.id} in {defined.file}" for defined in git.required.defined) or "none"
         raise CannotRun(f"nothing was run: {name} has no such scenario in {git.source}", hint=f"the scenarios are: {known}")
-    return _plan_files(git, chosen, git.checkout.name_of(environment) if environment and is_file_name(environment) else "")
+    given = git.checkout.name_of(environment) if environment and is_file_name(environment) else ""
+    return _plan_files(git, chosen, given), _list_known_failures(policy)
 
 
 def _plan_files(git: GitScenarios, chosen: Sequence[DefinedScenario], given: str) -> Retest:

@@ -11,10 +11,10 @@ from pathlib import Path
 
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.git import read_committed_file
-from meshkit_chaos.input_files import SCENARIOS, build_document_error, read_document
+from meshkit_chaos.input_files import SCENARIOS, build_document_error, named_environment_file, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.loader import load_project
-from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
+from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings, is_file_name
 from meshkit_chaos.redaction.credentials import without_password
 
 _trusted_ref: ContextVar[str | None] = ContextVar("trusted_ref", default=None)
@@ -97,3 +97,19 @@ def _read(path: Path, ref: str | None) -> bytes | None:
     if ref is None:
         return read_document(path) if path.is_file() else None
     return read_committed_file(path.parent, ref, f"./{path.name}")
+
+
+def existing_overrides(project: ProjectSettings) -> Path | None:
+    """Return the project's overrides file, if a command in this directory would not find it by itself."""
+    return project.overrides_file if project.folder != Path() and project.overrides_file.is_file() else None
+
+
+def default_environment(project: ProjectSettings, file: Path) -> str:
+    """Return the project's first environment, unless the scenario file names its own.
+
+    The project lists the environments of CI, which may be shared. A local run must not move there unnoticed.
+    """
+    if not project.environments or not file.is_file() or named_environment_file(file, read_document(file)):
+        return ""
+    first = project.environments[0]
+    return str(project.folder / first) if is_file_name(first) else first
