@@ -154,6 +154,7 @@ IMPURE_MODULES = {
     "dashboard/cache/background_gate_evaluation.py",
     "dashboard/cache/history_change_tracking.py",
     "dashboard/cache/query_cache.py",
+    "dashboard/site_export.py",
     "dashboard/static_export.py",
     "dashboard/server/thread_safe_evidence_reads.py",
     "dashboard/shared/runs_in_progress.py",

@@ -117,7 +117,7 @@ def test_slow_sender_keeps_its_claim(tmp_path: Path) -> None:
 def test_killed_senders_claim_is_taken_over_within_the_default_wait(tmp_path: Path, outage: bool) -> None:
     """The lease and a tracker's lag fit in the default wait. After a database outage, the lease starts again."""
     time, policy = VirtualTime(), RetryPolicy()
-    assert policy.lease == Duration.parse(DEFAULT_LEASE)
+    assert policy.lease == DEFAULT_LEASE
     service = Service(time)
     with open_test_history(tmp_path / "h") as history:
         enqueue_actions(history, make_action("a"))
