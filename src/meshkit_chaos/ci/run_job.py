@@ -33,7 +33,7 @@ from meshkit_chaos.execution.run_request import (
     choose_seed,
 )
 from meshkit_chaos.gate.commit_name_resolution import pin_subject
-from meshkit_chaos.gate.retest import plan_retest, read_known_failures
+from meshkit_chaos.gate.retest import prepare_run
 from meshkit_chaos.input_files import load_scenarios_alone, named_environment_file, read_document
 from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.logs import logger
@@ -200,18 +200,15 @@ def _complete(request: RunRequest, build: str, policy_ref: str | None) -> RunReq
     """Add the project's default environment and the gate's answers, as the ``run`` command does."""
     file, selection, labels = request.target.file, request.selection, pin_subject(request.build.labels, Path())
     environment = request.target.environment or default_environment(current_project(), file) or None
-    if build:
-        retest, known = plan_retest(
-            build,
-            policy_ref=policy_ref,
-            branch=labels.get("branch", ""),
-            file=file,
-            environment=environment,
-            patterns=selection.patterns,
-            tags=selection.tags,
-        )
-    else:
-        retest, known = None, read_known_failures()
+    retest, known = prepare_run(
+        build,
+        policy_ref=policy_ref,
+        branch=labels.get("branch", ""),
+        file=file,
+        environment=environment,
+        patterns=selection.patterns,
+        tags=selection.tags,
+    )
     return replace(
         request,
         target=replace(request.target, environment=environment),

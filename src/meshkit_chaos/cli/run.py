@@ -42,7 +42,7 @@ from meshkit_chaos.execution.run_request import (
     Timing,
     choose_seed,
 )
-from meshkit_chaos.gate.retest import plan_retest, read_known_failures
+from meshkit_chaos.gate.retest import prepare_run
 from meshkit_chaos.project.lookup import project_or_defaults
 
 
@@ -186,27 +186,28 @@ def run_command(
         control=control,
     )
     labels = parse_pinned_subject(subject)
-    if policy_ref and not build:
-        raise UsageError("--policy-ref has no effect without --build", hint="add --build COMMIT, or remove --policy-ref")
-    if build and (built is not None or "commit" in labels):
-        raise UsageError(
-            "--build cannot be combined with --built or --subject commit=…", hint="it builds and labels the commit"
-        )
+    _check_build_options(build, policy_ref, names_another_build=built is not None or "commit" in labels)
     if deployed is None:  # what a pipeline deploys is its own commit, and not the one that --build names
         deployed = False if build else project_or_defaults().deployed or None
-    if build:
-        retest, known = plan_retest(
-            build,
-            policy_ref=policy_ref,
-            branch=labels.get("branch", ""),
-            file=file,
-            environment=environment,
-            patterns=selection,
-            tags=tags,
-        )
-    else:
-        retest, known = None, read_known_failures()
+    retest, known = prepare_run(
+        build,
+        policy_ref=policy_ref,
+        branch=labels.get("branch", ""),
+        file=file,
+        environment=environment,
+        patterns=selection,
+        tags=tags,
+    )
     tested = BuildUnderTest(labels=labels, deployed=deployed, retest=retest)
     request = RunRequest(target=target, selection=chosen, timing=timing, build=tested, known_failures=known, out=out)
     with run_scenarios(request) as results:
         return print_verdict(results, output_format=form)
+
+
+def _check_build_options(build: str | None, policy_ref: str | None, *, names_another_build: bool) -> None:
+    if policy_ref and not build:
+        raise UsageError("--policy-ref has no effect without --build", hint="add --build COMMIT, or remove --policy-ref")
+    if build and names_another_build:
+        raise UsageError(
+            "--build cannot be combined with --built or --subject commit=…", hint="it builds and labels the commit"
+        )

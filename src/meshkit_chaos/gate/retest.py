@@ -76,8 +76,8 @@ def choose_scenarios(
     return [one for one in defined if one.scenario in selected and (is_chosen or one.scenario.id in required)]
 
 
-def plan_retest(
-    build: str,
+def prepare_run(
+    build: str | None,
     *,
     policy_ref: str | None,
     branch: str,
@@ -85,11 +85,14 @@ def plan_retest(
     environment: str | None,
     patterns: Sequence[str],
     tags: Sequence[str],
-) -> tuple[Retest, dict[str, tuple[str, ...]]]:
-    """Plan a run of the selected scenarios of one file on a commit. Also return the protected branch's known failures.
+) -> tuple[Retest | None, dict[str, tuple[str, ...]]]:
+    """Return the plan for running the selected scenarios of one file on the commit ``build``, and the known failures.
 
-    Raises UsageError, and CannotRun if the file has no such scenario.
+    Without ``build``, the checkout is tested as it is, and its own policy applies. Raises UsageError, and CannotRun if the file
+    has no such scenario.
     """
+    if not build:
+        return None, read_known_failures()
     git, policy = open_required_tests(build, policy_ref=policy_ref, branch=branch)
     name = git.checkout.name_of(file)
     in_file = [defined for defined in git.required.defined if defined.file == name]
@@ -97,10 +100,10 @@ def plan_retest(
         known = format_list(f"{defined.scenario.id} in {defined.file}" for defined in git.required.defined) or "none"
         raise CannotRun(f"nothing was run: {name} has no such scenario in {git.source}", hint=f"the scenarios are: {known}")
     given = git.checkout.name_of(environment) if environment and is_file_name(environment) else ""
-    return _plan_files(git, chosen, given), _list_known_failures(policy)
+    return _plan_retest(git, chosen, given), _list_known_failures(policy)
 
 
-def _plan_files(git: GitScenarios, chosen: Sequence[DefinedScenario], given: str) -> Retest:
+def _plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: str) -> Retest:
     ids, file = {one.scenario.id for one in chosen}, chosen[0].file
     versions = (
         [one for one in git.scenarios_at(first.commit) if one.file == file and one.scenario.id in ids] for first in chosen
