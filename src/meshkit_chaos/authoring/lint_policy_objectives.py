@@ -20,7 +20,9 @@ from meshkit_chaos.yaml_loading.problem_collector import Location
 
 def lint_policy_objectives(project: ProjectSettings, policy: Policy, at: Location) -> None:
     """Warn about known failures that name nothing, and about invariants that cannot block a release."""
-    if not policy.known_failures and all(one.mode == "blocking" and not one.objectives for one in policy.requirements):
+    if not policy.known_failures and all(
+        requirement.mode == "blocking" and not requirement.objectives for requirement in policy.requirements
+    ):
         return
     if defined := list(_load_scenarios(project, policy)):
         _lint_known_failures(policy, defined, at=at.child("known_failures"))
@@ -36,14 +38,16 @@ def _load_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[Define
         name = git_output(path.parent, "rev-parse", "--show-prefix") + path.name
         counts = any(fnmatchcase(name, one.removeprefix("./")) for one in policy.files or ("*",))
         if counts and (file := load_scenarios(data, path=str(path)).value):
-            yield from (DefinedScenario(scenario=one, file=name, commit="") for one in file.scenarios)
+            yield from (DefinedScenario(scenario=scenario, file=name, commit="") for scenario in file.scenarios)
 
 
 def _lint_known_failures(policy: Policy, defined: Sequence[DefinedScenario], *, at: Location) -> None:
     ids = list(dict.fromkeys(one.scenario.id for one in defined))
     for number, known in enumerate(policy.known_failures):
-        objectives = (one for each in defined if each.scenario.id == known.scenario for one in each.scenario.objectives)
-        names = list(dict.fromkeys(one.id for one in objectives if not one.informational))
+        objectives = (
+            objective for each in defined if each.scenario.id == known.scenario for objective in each.scenario.objectives
+        )
+        names = list(dict.fromkeys(objective.id for objective in objectives if not objective.informational))
         if known.scenario not in ids:
             message = f"there is no scenario {known.scenario!r}"
             at.child(number, "scenario").report("MC309", message, hint=at.suggest(known.scenario, ids))

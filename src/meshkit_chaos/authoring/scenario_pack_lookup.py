@@ -52,7 +52,7 @@ def _read_tree(folder: Traversable, prefix: str) -> Iterator[tuple[str, str]]:
 def list_packs() -> tuple[Pack, ...]:
     """Return all packs (sets of ready-made scenarios for one system) that ship with the tool, sorted by name."""
     folders = (importlib.resources.files("meshkit_chaos") / "packs").iterdir()
-    return tuple(sorted((Pack(one) for one in folders if (one / _README).is_file()), key=lambda pack: pack.name))
+    return tuple(sorted((Pack(folder) for folder in folders if (folder / _README).is_file()), key=lambda pack: pack.name))
 
 
 def find_pack(name: str) -> Pack:

@@ -12,13 +12,17 @@ def find_missing_writes(operations: Sequence[Operation], diverged: Collection[st
 
     The final read ends with the key that the members disagree about. A log's empty answers are not in the history.
     """
-    reads = [one for one in operations if one.f == "read" and one.outcome == "ok"]
+    reads = [operation for operation in operations if operation.f == "read" and operation.outcome == "ok"]
     if not (reads and diverged):
         return ()
     key = reads[-1].key
-    answers = {one.member: one for one in reads if one.key == key and one.member in diverged}
+    answers = {read.member: read for read in reads if read.key == key and read.member in diverged}
     held = [set(map(hashable, answers[member].value or ())) if member in answers else set() for member in diverged]
-    written = (one for one in operations if one.f in ("add", "enqueue") and one.outcome == "ok" and one.key == key)
+    written = (
+        operation
+        for operation in operations
+        if operation.f in ("add", "enqueue") and operation.outcome == "ok" and operation.key == key
+    )
     missing = [one for one in written if not all(hashable(one.value) in values for values in held)]
     witness = in_order((*first_and_last(missing), *list(answers.values())[:2]))
     return (Anomaly(kind="lost", affected=tuple(missing), witness=witness),) if missing else ()

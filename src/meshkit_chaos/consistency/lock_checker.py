@@ -45,7 +45,7 @@ def _doubt_alternating_claims(operations: Sequence[Operation]) -> str:
     """Return a doubt if members claim the lock at the same time, each time with a new token, which hides two holders."""
     latest: dict[int | str, Operation] = {}
     granted: list[tuple[Operation, bool]] = []  # each claim, and whether it has a new token without a refusal before it
-    for one in (one for one in operations if one.f == "claim"):
+    for one in (operation for operation in operations if operation.f == "claim"):
         before, latest[one.process] = latest.get(one.process), one
         if one.outcome == "ok" and one.value is not None:
             granted.append((one, before is not None and before.outcome == "ok" and before.value != one.value))
@@ -68,7 +68,7 @@ def _find_acquired(operations: Sequence[Operation]) -> list[_Hold]:
     holds: list[_Hold] = []
     held: dict[int | str, _Hold] = {}
     tried = set()
-    last_start = {one.process: one.start for one in operations}
+    last_start = {operation.process: operation.start for operation in operations}
     for one in operations:
         if one.f == "acquire":
             tried.add(one.process)
@@ -89,7 +89,7 @@ def _find_claimed(operations: Sequence[Operation]) -> list[_Hold]:
     """
     holds: list[_Hold] = []
     latest: dict[int | str, _Hold] = {}
-    for one in (one for one in operations if one.f == "claim"):
+    for one in (operation for operation in operations if operation.f == "claim"):
         hold = latest.get(one.process)
         if one.outcome != "ok":
             if hold is not None and hold.first.value is None:
@@ -128,7 +128,7 @@ def _find_stale_tokens(beginnings: Sequence[Operation]) -> Iterator[Anomaly]:
     highest: Operation | None = None
     first_with: dict[float, Operation] = {}
     pairs = []
-    for one in (one for one in beginnings if one.value is not None):
+    for one in (beginning for beginning in beginnings if beginning.value is not None):
         if first_with.setdefault(one.value, one) is not one:
             pairs.append((first_with[one.value], one))
         elif highest is None or one.value > highest.value:
@@ -145,7 +145,10 @@ def _find_outdated_claims(holds: Sequence[_Hold]) -> Iterator[Anomaly]:
     The other checks miss these if the beginnings of the holds overlap.
     """
     grants = [hold.first for hold in holds if hold.first.value is not None]
-    ends, highest = [one.end for one in grants], list(accumulate(grants, lambda *pair: max(pair, key=lambda one: one.value)))
+    ends, highest = (
+        [grant.end for grant in grants],
+        list(accumulate(grants, lambda *pair: max(pair, key=lambda one: one.value))),
+    )
     pairs = []
     for claim in (hold.last for hold in holds if hold.last and hold.last.f == "claim" and hold.last.value is not None):
         if (earlier := bisect_left(ends, claim.start)) and highest[earlier - 1].value > claim.value:

@@ -112,10 +112,10 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
         total = f"{self.acknowledged:,} acknowledged {model.noun}{'s' * (self.acknowledged != 1)}"
         if self.anomalies:
             return "; ".join(
-                ("at least " if one.suspects else "")
-                + _describe_anomaly(one.kind, len(one.affected), total)
-                + when(one.affected[:1] if one.kind == "not-linearizable" else one.suspects or one.affected)
-                for one in self.anomalies
+                ("at least " if anomaly.suspects else "")
+                + _describe_anomaly(anomaly.kind, len(anomaly.affected), total)
+                + when(anomaly.affected[:1] if anomaly.kind == "not-linearizable" else anomaly.suspects or anomaly.affected)
+                for anomaly in self.anomalies
             )
         alone = self.model == "lock" and self.processes == 1
         summary = "they came from one client, so only fencing tokens, if any, were checked" if alone else model.summary
@@ -163,19 +163,19 @@ def check_history(
 
 def _is_emptied(operations: Sequence[Operation], result: KeyResult) -> bool:
     """Return whether one key lost all of its acknowledged writes, and they were too many to be a coincidence."""
-    lost = next((len(one.affected) for one in result.anomalies if one.kind == "lost"), 0)
+    lost = next((len(anomaly.affected) for anomaly in result.anomalies if anomaly.kind == "lost"), 0)
     return lost >= _MANY_WRITES and lost == sum(map(_is_acknowledged_insertion, operations))
 
 
 def _lost_oldest(operations: Sequence[Operation], result: KeyResult) -> bool:
     """Return whether the first acknowledged write to a key was lost."""
-    first = next((one.affected[0] for one in result.anomalies if one.kind == "lost"), None)
+    first = next((anomaly.affected[0] for anomaly in result.anomalies if anomaly.kind == "lost"), None)
     return first is not None and first is next(filter(_is_acknowledged_insertion, operations))
 
 
 def _lost_newest(operations: Sequence[Operation], result: KeyResult) -> bool:
     """Return whether one of the last ten acknowledged writes to a key was lost, or of the last tenth if it has few."""
-    last = next((one.affected[-1] for one in result.anomalies if one.kind == "lost"), None)
+    last = next((anomaly.affected[-1] for anomaly in result.anomalies if anomaly.kind == "lost"), None)
     writes = list(filter(_is_acknowledged_insertion, operations)) if last is not None else []
     return last in writes[-min(_MANY_WRITES, 1 + len(writes) // _MANY_WRITES) :]
 
@@ -185,10 +185,10 @@ def _find_recurring_loss(operations: Sequence[Operation], result: KeyResult) -> 
 
     A system that keeps losing writes, singly or in bursts, also ends with a series of writes that it kept.
     """
-    lost = next((one.affected for one in result.anomalies if one.kind == "lost"), ())
+    lost = next((anomaly.affected for anomaly in result.anomalies if anomaly.kind == "lost"), ())
     if len(lost) <= 1:
         return None
-    starts = [one.start for one in operations if _is_acknowledged_insertion(one)]
+    starts = [operation.start for operation in operations if _is_acknowledged_insertion(operation)]
     positions = [bisect_left(starts, one.start) for one in lost]
     kept_between = max(later - earlier - 1 for earlier, later in pairwise(positions))
     return lost[-1] if len(starts) - 1 - positions[-1] < _MANY_WRITES * kept_between else None
@@ -219,12 +219,12 @@ def _check_key(operations: Sequence[Operation], model: ModelName, *, budget: int
 def _was_read_after_writing(operations: Sequence[Operation]) -> bool:
     """Return whether a read or a compare-and-set observed a register after a write to it had begun."""
     written: dict[Hashable, Operation] = {}
-    succeeded = [one for one in operations if one.outcome == "ok"]
+    succeeded = [operation for operation in operations if operation.outcome == "ok"]
     for one in succeeded:
         if one.f != "read":
             written.setdefault(one.key, one)
     observers = (one for one in succeeded if one.f != "write" and one.key in written)
-    return any(one is not written[one.key] and one.end > written[one.key].start for one in observers)
+    return any(observer is not written[observer.key] and observer.end > written[observer.key].start for observer in observers)
 
 
 def _merge_by_kind(anomalies: Iterable[Anomaly]) -> Iterator[Anomaly]:

@@ -38,11 +38,11 @@ def check_queue(operations: Sequence[Operation]) -> KeyResult:
     for one in operations:
         if one.f == "enqueue" and one.outcome != "fail":
             sent.setdefault(hashable(one.value), []).append(one)
-    others = [one for one in operations if one.f != "read"]
+    others = [operation for operation in operations if operation.f != "read"]
     delivered = _group_received(others)
     loss = _find_lost(others, sent, delivered)
     anomalies = {one.kind: one for one in loss.anomalies}
-    for received in chain([delivered], (_group_received([one]) for one in operations if one.f == "read")):
+    for received in chain([delivered], (_group_received([operation]) for operation in operations if operation.f == "read")):
         for anomaly in (*_find_surplus(sent, received), *_find_reordered(sent, received)):
             anomalies.setdefault(anomaly.kind, anomaly)  # several reads show the same messages, which count once
     for anomaly in _find_other_orders(operations, sent, delivered):
@@ -56,7 +56,7 @@ def _has_known_places(sends: Sequence[Operation], deliveries: Sequence[_Delivery
     """Return whether each delivery of a value certainly belongs to the send with the same number."""
     if len(sends) == 1:
         return True
-    operations = (one.operation for one in deliveries)
+    operations = (delivery.operation for delivery in deliveries)
     in_turn = all(one is other or one.end < other.start for one, other in chain(pairwise(sends), pairwise(operations)))
     return in_turn and len(sends) == len(deliveries)
 
@@ -66,7 +66,7 @@ def _find_other_orders(operations: Sequence[Operation], sent: _Sent, delivered: 
 
     A queue has one order for all readers.
     """
-    reads = [one for one in operations if (one.f, one.outcome) == ("read", "ok") and one.value]
+    reads = [operation for operation in operations if (operation.f, operation.outcome) == ("read", "ok") and operation.value]
     longest = _group_received([max(reads, key=lambda one: len(one.value))]) if reads else {}
     previous: _Received = {}
     for read in reads:
@@ -107,12 +107,18 @@ def _find_lost(operations: Sequence[Operation], sent: _Sent, received: _Received
     ]
     if not missing:
         return KeyResult()
-    empty = [one for one in operations if one.outcome == "ok" and (one.f == "drain" or (one.f, one.value) == ("dequeue", None))]
+    empty = [
+        operation
+        for operation in operations
+        if operation.outcome == "ok" and (operation.f == "drain" or (operation.f, operation.value) == ("dequeue", None))
+    ]
     gone = list(in_order(one for one in missing if empty and one.end < empty[-1].start))
     takers = [
-        one for one in operations if one.outcome == "unknown" and one.f != "enqueue" and gone and one.start < empty[-1].end
+        operation
+        for operation in operations
+        if operation.outcome == "unknown" and operation.f != "enqueue" and gone and operation.start < empty[-1].end
     ]
-    lost = [] if any(one.f == "drain" for one in takers) else gone[len(takers) :]
+    lost = [] if any(taker.f == "drain" for taker in takers) else gone[len(takers) :]
     doubt = ""
     if len(gone) < len(missing):
         doubt = "there is no final read: the queue was not drained after the last write"

@@ -34,10 +34,15 @@ def check_register(operations: Sequence[Operation], *, budget: int, witness: boo
 
 def _find_read_of_unwritten_value(operations: Sequence[Operation]) -> Operation | None:
     """Return the first read of a value that no operation can have written. It is an anomaly in any order."""
-    writes = (one for one in operations if one.f != "read" and one.outcome != "fail")
-    written = {None, *(hashable(one.value[1] if one.f == "cas" else one.value) for one in writes)}
+    writes = (operation for operation in operations if operation.f != "read" and operation.outcome != "fail")
+    written = {None, *(hashable(write.value[1] if write.f == "cas" else write.value) for write in writes)}
     return next(
-        (one for one in operations if (one.f, one.outcome) == ("read", "ok") and hashable(one.value) not in written), None
+        (
+            operation
+            for operation in operations
+            if (operation.f, operation.outcome) == ("read", "ok") and hashable(operation.value) not in written
+        ),
+        None,
     )
 
 
@@ -46,11 +51,15 @@ def _find_witness(operations: Sequence[Operation], budget: int, *, minimise: boo
 
     The last one to end is the first that makes the history impossible. Only the latest are kept if there are too many.
     """
-    acknowledged = sorted((one for one in operations if one.outcome == "ok"), key=lambda one: one.end)
+    acknowledged = sorted((operation for operation in operations if operation.outcome == "ok"), key=lambda one: one.end)
 
     def is_violation(kept: Sequence[Operation], left: SearchBudget) -> bool:
         certain, end = {one.start for one in kept}, max(one.end for one in kept)
-        begun = [one for one in operations if one.start < end and (one.f != "read" or one.start in certain)]
+        begun = [
+            operation
+            for operation in operations
+            if operation.start < end and (operation.f != "read" or operation.start in certain)
+        ]
         left.left -= len(begun)
         weakened = [one if one.start in certain or one.outcome != "ok" else _as_unknown(one) for one in begun]
         return is_linearizable(weakened, left) is False

@@ -24,9 +24,9 @@ def check_set(operations: Sequence[Operation]) -> KeyResult:
     Only the last read shows a loss, because an earlier one may merely be stale. Reads that overlap with it are just as final,
     so a value is lost if all of them lack it, and in doubt if only some do.
     """
-    reads = [one for one in operations if one.f == "read" and one.outcome == "ok"]
-    adds = [one for one in operations if one.f == "add"]
-    acknowledged = [one for one in adds if one.outcome == "ok"]
+    reads = [operation for operation in operations if operation.f == "read" and operation.outcome == "ok"]
+    adds = [operation for operation in operations if operation.f == "add"]
+    acknowledged = [add for add in adds if add.outcome == "ok"]
     if not reads:
         return KeyResult(doubt="there is no final read" if acknowledged else "")
     lost: dict[int, Operation] = {}
@@ -55,7 +55,7 @@ def check_set(operations: Sequence[Operation]) -> KeyResult:
 
 def _find_unexpected(adds: Sequence[Operation], reads: Sequence[Operation]) -> tuple[Anomaly, ...]:
     """Find the values that a read returned although nobody had tried to add them, or every attempt had failed."""
-    first_attempt = {hashable(one.value): one.start for one in reversed(adds) if one.outcome != "fail"}
+    first_attempt = {hashable(add.value): add.start for add in reversed(adds) if add.outcome != "fail"}
     found: dict[Hashable, Operation] = {}
     for read in reads:
         for value in read.value or ():
@@ -64,7 +64,7 @@ def _find_unexpected(adds: Sequence[Operation], reads: Sequence[Operation]) -> t
     if not found:
         return ()
     value, read = next(iter(found.items()))
-    attempts = [one for one in adds if hashable(one.value) == value][:3]
+    attempts = [add for add in adds if hashable(add.value) == value][:3]
     return (Anomaly(kind="unexpected", affected=tuple(found.values()), witness=in_order((*attempts, read))),)
 
 

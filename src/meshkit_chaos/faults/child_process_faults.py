@@ -65,4 +65,4 @@ def single_process_variants(action: ProcessAction, *, effect_doc: str) -> tuple[
     It is paired with each parameter that selects it (``process`` and ``arguments``), as ``Fault.instead`` expects.
     """
     variant = _single_process_fault(action, effect_doc=effect_doc)
-    return tuple((one.name, variant) for one in PROCESS_PARAMETERS)
+    return tuple((parameter.name, variant) for parameter in PROCESS_PARAMETERS)

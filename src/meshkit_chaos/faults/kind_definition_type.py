@@ -197,10 +197,10 @@ class Fault:
 
     def completed(self, given: Mapping[str, ParameterValue]) -> dict[str, ParameterValue]:
         """Return the ``given`` parameter values for this fault, with its defaults added for the missing ones."""
-        defaults = {one.name: one.default for one in self.parameters if one.default is not None}
+        defaults = {parameter.name: parameter.default for parameter in self.parameters if parameter.default is not None}
         return {**defaults, **given}
 
     def aim_parameters(self, given: Mapping[str, ParameterValue]) -> dict[str, ParameterValue]:
         """Return the values for an ``Aim``: with defaults, and with integers that a file or a ramp gave as floats converted."""
-        integers = {one.name for one in self.parameters if one.type == "integer"}
+        integers = {parameter.name for parameter in self.parameters if parameter.type == "integer"}
         return {name: int(value) if name in integers else value for name, value in self.completed(given).items()}

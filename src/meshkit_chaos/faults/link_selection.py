@@ -119,6 +119,6 @@ def links_across_partition(aim: Aim) -> Links:
     across = dict(_directed_links(aim, aim.targets, other))
     if aim.text("sides") == "each":
         for member in aim.targets:
-            other_targets = tuple(one for one in aim.targets if one != member)
+            other_targets = tuple(target for target in aim.targets if target != member)
             across[member] = (*other_targets, *across.get(member, ()))
     return [(sender, receivers) for sender, receivers in across.items() if receivers]

@@ -94,7 +94,7 @@ def _reject_single_process_drain(aim: Aim) -> None:
 
     Only a whole member can be drained.
     """
-    if "drain" in aim.parameters and aim.parameters.keys() & {one.name for one in PROCESS_PARAMETERS}:
+    if "drain" in aim.parameters and aim.parameters.keys() & {parameter.name for parameter in PROCESS_PARAMETERS}:
         raise ValueError("a single process of a member cannot be drained; remove `drain`, or stop the whole member")
 
 

@@ -20,7 +20,8 @@ def _kill_and_impose(condition: Callable[[Aim, str], Condition]) -> Calls:
 
     def calls(aim: Aim) -> tuple[LeverCall, ...]:
         imposed = (
-            Impose(member=one, condition=condition(aim, one), layer=aim.node, lasting=aim.lasting) for one in aim.targets
+            Impose(member=target, condition=condition(aim, target), layer=aim.node, lasting=aim.lasting)
+            for target in aim.targets
         )
         return (*map(Kill, aim.targets), *imposed)
 

@@ -174,7 +174,9 @@ class CounterTracker:
         if self._earlier is None or labels not in self._earlier.values:
             return False
         last, end = self._last[labels], later.round.end
-        ended = (one for one in facts.windows if one.reverted is not None and last.read.earliest < one.reverted <= end)
+        ended = (
+            window for window in facts.windows if window.reverted is not None and last.read.earliest < window.reverted <= end
+        )
         unnoticed = tuple(
             one
             for one in ended

@@ -84,7 +84,7 @@ class DuplicateTargets:
     def _selector_allows(self, selector: Selector, target: _Target) -> bool:
         """Return whether a target passes the selector's matchers on the labels that the target has."""
         labels = tuple(sorted(target.items()))
-        return all(self._evaluator.view.accepts(one, labels) for one in selector.matchers if one.name in target)
+        return all(self._evaluator.view.accepts(matcher, labels) for matcher in selector.matchers if matcher.name in target)
 
 
 def _target_labels(up: Labels) -> _Target:

@@ -118,9 +118,9 @@ class _Corrections:
         """Return when a revert last began to restart the series' member; the earliest possible time if none did."""
         member = label(series.labels, "member")
         restarts = (
-            one.revert_intended
-            for one in self._facts.windows
-            if any(isinstance(call, Start) and call.member == member for call in one.undo)
+            window.revert_intended
+            for window in self._facts.windows
+            if any(isinstance(call, Start) and call.member == member for call in window.undo)
         )
         return max((time for time in restarts if time is not None and time < before_ns), default=-(2**63))
 

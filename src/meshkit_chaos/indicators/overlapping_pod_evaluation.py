@@ -43,7 +43,7 @@ class OverlapEvaluator:
         if pods := a_round.overlapping or ():
             self._last_overlap = a_round.tick
             self._description = ", ".join(
-                f"the {'old' if one.outgoing else 'new'} pod {one.name} of {one.member}" for one in pods
+                f"the {'old' if pod.outgoing else 'new'} pod {pod.name} of {pod.member}" for pod in pods
             )
         if not self._description:
             return None
@@ -54,7 +54,7 @@ class OverlapEvaluator:
             if self._indicator.kind == "event"
             else self._assess(storage, members_only)
         )
-        doubts = [f"no result for the pod {one.name}: {one.doubt}" for one in pods if one.doubt]
+        doubts = [f"no result for the pod {pod.name}: {pod.doubt}" for pod in pods if pod.doubt]
         if doubts and self._may_change(found):
             return Assessment("unknown", reason=doubts[0])
         if found.state == members_only.state:

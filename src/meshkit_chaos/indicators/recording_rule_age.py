@@ -34,7 +34,9 @@ class RuleAge:
     """
 
     def __init__(self, evaluator: Evaluator, source: str) -> None:
-        self._selections = [Selection(one, evaluator.view) for one in evaluator.query.selectors if one.range_ns is None]
+        self._selections = [
+            Selection(selector, evaluator.view) for selector in evaluator.query.selectors if selector.range_ns is None
+        ]
         self._source = source
         self._longest = 0.0
         self._checked_until = -(2**63)

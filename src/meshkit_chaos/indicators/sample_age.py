@@ -56,5 +56,5 @@ class SampleAge:
     def _is_read_by_query(self, labels: Labels) -> bool:
         """Return whether the query selects the series with these labels, other than inside ``timestamp()``."""
         if labels not in self._read:
-            self._read[labels] = any(self._evaluator.view.selects(one, labels) for one in self._selectors)
+            self._read[labels] = any(self._evaluator.view.selects(selector, labels) for selector in self._selectors)
         return self._read[labels]

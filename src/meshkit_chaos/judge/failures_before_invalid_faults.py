@@ -30,7 +30,7 @@ def keep_earlier_failures(
     if not failed or record.started is None:
         return findings
     steps = {f"fault-bit-{node.id}": node for node in record.started.plan.nodes if isinstance(node, InjectNode)}
-    spoiled = {steps[one.id].id for one in findings if one.id in steps and one.verdict == "invalid"}
+    spoiled = {steps[finding.id].id for finding in findings if finding.id in steps and finding.verdict == "invalid"}
     ended_early = {one.node: lost[0][0] for one in fault_windows(record) if (lost := find_lost_effects(record, one))}
     starts = (
         ended_early.get(one.event.node, one)
@@ -38,7 +38,9 @@ def keep_earlier_failures(
         if isinstance(one.event, ev.FaultIntended | ev.FaultFailed) and one.event.node in spoiled
     )
     first = min(starts, key=lambda entry: entry.seq, default=record.entries[0])
-    effective = {steps[one.id].id for one in findings if one.id in steps and one.verdict == "pass"} | ended_early.keys()
+    effective = {
+        steps[finding.id].id for finding in findings if finding.id in steps and finding.verdict == "pass"
+    } | ended_early.keys()
     earlier = {event.fault for entry, event in record.of(ev.FaultIntended) if event.node in effective and entry.seq < first.seq}
     is_upgrade = any(node.step.fault == UPGRADE.kind for node in steps.values())
     if not earlier or (is_upgrade and UPGRADE.kind not in earlier):  # before an upgrade, only the old version can have failed
@@ -46,13 +48,13 @@ def keep_earlier_failures(
     if _may_have_caused_harm(record, spoiled) and failed.isdisjoint(_failure_ids(evaluate(cut_at(record, first.t)))):
         return findings
     return [
-        structs.replace(one, verdict="inconclusive") if one.id in steps and steps[one.id].id in spoiled else one
-        for one in findings
+        structs.replace(finding, verdict="inconclusive") if finding.id in steps and steps[finding.id].id in spoiled else finding
+        for finding in findings
     ]
 
 
 def _failure_ids(findings: Iterable[Finding]) -> set[str]:
-    return {one.id for one in findings if one.verdict == "fail" and not one.informational}
+    return {finding.id for finding in findings if finding.verdict == "fail" and not finding.informational}
 
 
 def _may_have_caused_harm(record: Record, nodes: set[str]) -> bool:

@@ -66,7 +66,9 @@ def _dirty_hint(record: Record) -> str:
     """Return the advice for a dirty environment: to run ``recover``, unless it was torn down."""
     if complete_teardown_evidence(record):
         return TORN_DOWN_HINT
-    if (verified := record.last(ev.EnvironmentVerified)) and any("recover --accept" in one for one in verified[1].differences):
+    if (verified := record.last(ev.EnvironmentVerified)) and any(
+        "recover --accept" in difference for difference in verified[1].differences
+    ):
         return REPAIR_HINT
     return "run `meshkit-chaos recover`"
 

@@ -82,7 +82,7 @@ def longest_gap(offsets: Sequence[int], *, window: int) -> tuple[int, int]:
 
 def _measurements(run: Verdict) -> dict[str, Measurement]:
     """Return a run's measured recovery times by objective id, without informational objectives."""
-    judged = (one for one in run.findings if one.about == "objective" and not one.informational)
+    judged = (finding for finding in run.findings if finding.about == "objective" and not finding.informational)
     return {one.id: one.measured for one in judged if one.measured is not None}
 
 

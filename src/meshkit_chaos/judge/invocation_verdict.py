@@ -81,8 +81,8 @@ def build_invocation_verdict(
     )
     scenarios += tuple(_unannounced_results(runs, {one.id for one in announced}))
     verdict, sentence = _overall_verdict(scenarios)
-    scenarios = tuple(_add_blame(one, runs, controls) for one in scenarios)
-    blames = {one.scenario: one.blame for one in scenarios}
+    scenarios = tuple(_add_blame(scenario, runs, controls) for scenario in scenarios)
+    blames = {scenario.scenario: scenario.blame for scenario in scenarios}
     return InvocationVerdict(
         invocation=invocation,
         verdict=verdict,
@@ -140,8 +140,8 @@ def _unannounced_results(runs: Sequence[Verdict], announced: set[str]) -> list[R
 
 def _overall_verdict(scenarios: Sequence[Repetition]) -> tuple[VerdictName, str]:
     """Combine the results of the scenarios into one verdict and a summary sentence."""
-    failed = [one.scenario for one in scenarios if one.verdict == "fail"]
-    other = [one.scenario for one in scenarios if one.verdict not in ("pass", "fail")]
+    failed = [scenario.scenario for scenario in scenarios if scenario.verdict == "fail"]
+    other = [scenario.scenario for scenario in scenarios if scenario.verdict not in ("pass", "fail")]
     if not scenarios:
         return "inconclusive", "nothing was evaluated, because no scenario was selected"
     total = format_count(len(scenarios), "scenario")
@@ -150,7 +150,7 @@ def _overall_verdict(scenarios: Sequence[Repetition]) -> tuple[VerdictName, str]
         return "fail", f"{len(failed)} of {total} failed ({format_list(failed)}){more}"
     if other:
         return "inconclusive", f"{len(other)} of {total} had no conclusive result ({format_list(other)})"
-    flaky = [one.scenario for one in scenarios if one.flaky]
+    flaky = [scenario.scenario for scenario in scenarios if scenario.flaky]
     return "pass", f"{total} passed" + (f", flaky: {format_list(flaky)}" if flaky else "")
 
 

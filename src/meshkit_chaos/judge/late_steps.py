@@ -49,10 +49,14 @@ def _find_throttled_reverts(record: Record) -> Iterator[Cause]:
         if window.revert_intended is None or not actions[window.node] & {"shape", "pause"}:
             continue
         undone, pods = window.undone or end, {call.member for call in window.undo}
-        if not any(pods & {*one.members} and one.intended < undone and window.intended < (one.undone or end) for one in limits):
+        if not any(
+            pods & {*limit.members} and limit.intended < undone and window.intended < (limit.undone or end) for limit in limits
+        ):
             continue
         confirmed = next((entry.t for entry, seen in record.of(ev.EffectObserved) if seen.node == window.node), window.intended)
-        reverts = (one.start for one in phases if one.phase == "revert" and one.start <= window.revert_intended <= one.end)
+        reverts = (
+            phase.start for phase in phases if phase.phase == "revert" and phase.start <= window.revert_intended <= phase.end
+        )
         due = next(reverts, window.revert_intended) - (confirmed - window.intended)
         if undone - due >= _SIGNIFICANT_DELAY_NS:
             yield Cause.lasting(

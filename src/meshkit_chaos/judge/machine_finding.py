@@ -31,7 +31,7 @@ def judge_machine_resources(record: Record) -> Iterator[Finding]:
 def _describe_trouble(record: Record) -> Iterator[str]:
     for resource, name in RESOURCE_NAMES.items():
         if shortages := [one for one in find_shortages(record) if one.resource == resource]:
-            total = format_duration(sum(one.end - one.start for one in shortages))
+            total = format_duration(sum(shortage.end - shortage.start for shortage in shortages))
             yield f"the machine was short of {name} for {total} ({max(shortages, key=lambda one: one.wait).reason})"
     if stalls := [entry.t - stall.since for entry, stall in record.of(ev.RunnerStalled)]:
         yield f"the runner was stalled for {format_duration(sum(stalls))}"

@@ -21,7 +21,7 @@ def find_outside_changes(record: Record) -> tuple[Cause, ...]:
     tool's own replacement of a member counts.
     """
     may_be_intended = any(
-        intent.may_exit or any(isinstance(one, Impose) and isinstance(one.condition, NamedLever) for one in intent.calls)
+        intent.may_exit or any(isinstance(call, Impose) and isinstance(call.condition, NamedLever) for call in intent.calls)
         for _, intent in record.of(ev.FaultIntended)
     )
     return tuple(

@@ -87,15 +87,15 @@ def _judge_origins(
     ]
     origins = tuple(origin for origin in origins if origin not in skipped)
     results = [_judge_origin(record, objective, indicator, origin=origin, objectives=objectives) for origin in origins]
-    if len(results) == 1 or all(one.measured is None for one in results):
+    if len(results) == 1 or all(result.measured is None for result in results):
         return _mention_skipped(results[0], skipped)
     optional = structs.replace(objective, disturbance="optional")  # the indicator saw another fault, so it works
     results = [
         one if one.measured is not None else _judge_origin(record, optional, indicator, origin=origin, objectives=objectives)
         for one, origin in zip(results, origins, strict=True)
     ]
-    verdict = worst_verdict(one.verdict for one in results)
-    decisive = max((one for one in results if one.verdict == verdict), key=_worst_case_time)
+    verdict = worst_verdict(result.verdict for result in results)
+    decisive = max((result for result in results if result.verdict == verdict), key=_worst_case_time)
     names = format_list(origin.name for origin in origins if not isinstance(origin, str))
     return _mention_skipped(_add_hint(decisive, f"evaluated separately after {names}; the worst result counts"), skipped)
 

@@ -118,12 +118,12 @@ def _undisturbed_upgrades(windows: Sequence[FaultWindow]) -> set[str]:
 
     All steps of an upgrade count as one rollout. Its last step alone would miss an outage that only a mixed cluster has.
     """
-    others = [(one.intended, one.reverted or math.inf) for one in windows if one.fault != UPGRADE.kind]
+    others = [(window.intended, window.reverted or math.inf) for window in windows if window.fault != UPGRADE.kind]
     return {
-        one.node
-        for one in windows
-        if one.fault == UPGRADE.kind
-        and not any(start <= (one.reverted or math.inf) and one.intended < end for start, end in others)
+        window.node
+        for window in windows
+        if window.fault == UPGRADE.kind
+        and not any(start <= (window.reverted or math.inf) and window.intended < end for start, end in others)
     }
 
 

@@ -101,7 +101,11 @@ def _readings_before(readings: Sequence[Reading], action_time: int) -> list[Read
 
     A reading that was in progress may have failed because of that action, so it is included only if it is good.
     """
-    return [one for one in readings if one.end <= action_time or (one.start < action_time and one.state == "good")]
+    return [
+        reading
+        for reading in readings
+        if reading.end <= action_time or (reading.start < action_time and reading.state == "good")
+    ]
 
 
 def _is_certainly_good(readings: Sequence[Reading], query: RecoveryQuery, at: int) -> bool:

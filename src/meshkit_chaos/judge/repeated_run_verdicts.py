@@ -106,7 +106,10 @@ def objective_verdicts(verdict: Verdict) -> dict[str, VerdictName]:
     invariants = {finding.id for finding in objectives if finding.history or finding.invariant}
     carried = len(invariants) < len(objectives)
     of_invariants = [one for one in context if one != "fail" or not carried]
-    return {one.id: worst_verdict([one.verdict, *(of_invariants if one.id in invariants else context)]) for one in objectives}
+    return {
+        objective.id: worst_verdict([objective.verdict, *(of_invariants if objective.id in invariants else context)])
+        for objective in objectives
+    }
 
 
 def decide_scenario(

@@ -93,10 +93,13 @@ def judge(record: Record, *, scenario: Scenario | None = None) -> Verdict:
 def _update_after_recovery(findings: tuple[Finding, ...], record: Record) -> tuple[Finding, ...]:
     """Update a finished run's findings with what a later ``recover`` can change: the advice, and the state of the files."""
     if (hint := judge_environment(record).hint) in ("", TORN_DOWN_HINT):  # nothing is left to recover
-        findings = tuple(structs.replace(one, hint=hint) if one.about == one.id == "environment" else one for one in findings)
+        findings = tuple(
+            structs.replace(finding, hint=hint) if finding.about == finding.id == "environment" else finding
+            for finding in findings
+        )
     files = (judge_record_integrity(record), *judge_secret_leaks(record))
-    replaced = {(one.about, one.id) for one in files}
-    return (*files, *(one for one in findings if (one.about, one.id) not in replaced))
+    replaced = {(file.about, file.id) for file in files}
+    return (*files, *(finding for finding in findings if (finding.about, finding.id) not in replaced))
 
 
 def not_run_verdict(
@@ -171,12 +174,14 @@ def _collect_findings(record: Record, scenario: Scenario) -> Iterator[Finding]:
 def _judge_changed_probes(record: Record, scenario: Scenario) -> Iterator[Finding]:
     """Yield an inconclusive finding for each probe or workload that a what-if changes, because only its answers are stored."""
     scenario, recorded = comparable(scenario, record.started.plan.scenario if record.started else scenario)
-    checks = {one.name: one.probe.check for one in recorded.indicators if one.probe}
-    workloads = {one.name: one for one in recorded.workloads}
+    checks = {indicator.name: indicator.probe.check for indicator in recorded.indicators if indicator.probe}
+    workloads = {workload.name: workload for workload in recorded.workloads}
     changed = [
-        one.name for one in scenario.indicators if one.probe and checks.get(one.name, one.probe.check) != one.probe.check
+        indicator.name
+        for indicator in scenario.indicators
+        if indicator.probe and checks.get(indicator.name, indicator.probe.check) != indicator.probe.check
     ]
-    changed += (one.name for one in scenario.workloads if workloads.get(one.name, one) != one)
+    changed += (workload.name for workload in scenario.workloads if workloads.get(workload.name, workload) != workload)
     for name in dict.fromkeys(changed):
         yield Finding(
             about="assumption",

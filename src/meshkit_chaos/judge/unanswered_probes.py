@@ -37,16 +37,16 @@ def describe_unanswered_probe(record: Record, indicator: Indicator, points: Sequ
     counted = _COUNT_QUERY.fullmatch(indicator.query)
     indicators = record.started.plan.scenario.indicators if record.started else ()
     probe = next((one.probe for one in indicators if counted and one.probe and one.probe.name == counted[1]), None)
-    if probe is not None and indicator.band.assess(1) == "good" and not any(one.value for one in points):
+    if probe is not None and indicator.band.assess(1) == "good" and not any(point.value for point in points):
         return f"the probe {probe.name} never succeeded on any member"
     if probe is None:
         return ""
-    at_limit = {one.tick for one in points if one.value is not None and indicator.band.assess(one.value + 1) == "bad"}
-    bad = {one.tick for one in points if one.state == "bad"}
+    at_limit = {point.tick for point in points if point.value is not None and indicator.band.assess(point.value + 1) == "bad"}
+    bad = {point.tick for point in points if point.state == "bad"}
     interruptions = _find_interruptions(points)
     for member, timeouts in (("a member", set[int]()), *(() if probe.asked_from else _find_timeouts(record, probe))):
         doubtful = ((timeouts | interruptions) & at_limit) - bad
-        for _, group in groupby((one.tick for one in points), key=(doubtful | bad).__contains__):
+        for _, group in groupby((point.tick for point in points), key=(doubtful | bad).__contains__):
             ticks = list(group)
             if not doubtful.isdisjoint(ticks) and len(ticks) > _TOLERATED_ROUNDS and ticks[-1] - ticks[0] > tolerate_ns:
                 lasting = format_duration(ticks[-1] - ticks[0])

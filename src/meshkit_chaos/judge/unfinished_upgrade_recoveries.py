@@ -64,9 +64,9 @@ def _is_evaluated(record: Record, pause: _Pause, objective: Objective, objective
     """Return whether a pause follows one of an objective's injections, or it or that injection is in the objective's phase."""
     if objective.type.measures == "recovery":
         origins = find_origins(record, objective, objectives)
-        return any(not isinstance(one, str) and one.node == pause.after.node for one in origins)
+        return any(not isinstance(origin, str) and origin.node == pause.after.node for origin in origins)
     spans = find_phase_spans(record, objective.during)
-    return objective.during is None or any(one.start < pause.last.end and pause.after.intended < one.end for one in spans)
+    return objective.during is None or any(span.start < pause.last.end and pause.after.intended < span.end for span in spans)
 
 
 def _find_pauses(record: Record, indicator: Indicator) -> Iterator[_Pause]:

@@ -19,7 +19,7 @@ def describe_untested_version(record: Record, writes: Sequence[Operation], *, no
     upgrades = [one for one in windows if one.fault == "upgrade"]
     others = [one for one in windows if one.fault != "upgrade"]
     began = min(one.intended for one in windows)
-    writable = {one.member for one in writes if one.outcome == "ok" and (one.end_ns or 0) < began}
+    writable = {write.member for write in writes if write.outcome == "ok" and (write.end_ns or 0) < began}
     for index, window in enumerate(upgrades):
         later, is_new = upgrades[index + 1 :], window.version != "old"
         is_final = not later or (is_new and later[0].version == "old")
@@ -27,11 +27,11 @@ def describe_untested_version(record: Record, writes: Sequence[Operation], *, no
             return f"no {noun} was acknowledged after the {'upgrade' if is_new else 'rollback'}; {_ADVICE}"
         (member,) = window.members
         if is_new and writable > {member}:  # a sole primary may have handed over its role
-            own = [one for one in writes if one.member == member]
+            own = [write for write in writes if write.member == member]
             if _were_all_refused(own, window, [one for one in later if member in one.members], excused=others):
                 return f"{member} acknowledged no {noun} with the new version; {_ADVICE}"
         for name in sorted(filter(None, writable)) if is_final and len(writable) > 1 else ():
-            if _were_all_refused([one for one in writes if one.member == name], window, later, excused=others):
+            if _were_all_refused([write for write in writes if write.member == name], window, later, excused=others):
                 return (
                     f"{name} acknowledged no {noun} after the {'upgrade' if is_new else 'rollback'} of {member}; {_PEER_ADVICE}"
                 )
@@ -43,7 +43,7 @@ def _were_all_refused(
 ) -> bool:
     """Return whether no write succeeded until the first ``later`` step, although enough were sent outside other faults."""
     since, until = upgrade.reverted or NEVER, later[0].intended if later else NEVER
-    sent = [one for one in writes if since < (one.start_ns or 0) < until]
+    sent = [write for write in writes if since < (write.start_ns or 0) < until]
     counted = sum(
         not any(fault.intended <= (one.start_ns or 0) <= (fault.reverted or NEVER) for fault in excused) for one in sent
     )

@@ -150,13 +150,20 @@ def _check_workload(record: Record, workload: Workload, operations: Sequence[Ope
     # it is recorded only once it is final.
     has_early_answers = workload.model == "set" or "dequeue" in workload.operations
     if disagreement or (has_early_answers and not any(event.final_read for event in ends)):
-        others = tuple(one for one in result.anomalies if one.kind != "lost")
+        others = tuple(anomaly for anomaly in result.anomalies if anomaly.kind != "lost")
         result = structs.replace(result, anomalies=(*lost, *others), emptied=False, doubt=disagreement or result.doubt)
     if workload.command and any(EXTRA_OUTPUT in error for error in read_errors(record.histories[workload.name].splitlines())):
         return structs.replace(result, anomalies=(), doubt=f"{EXTRA_OUTPUT}, so the recorded outcomes cannot be trusted")
     reads = MODELS[workload.model].reads
     extracting = {f for f, request in workload.requests.items() if request.value is not None and reads.get(f) == "token"}
-    if bare := next((one for one in operations if one.f in extracting and (one.outcome, one.value) == ("ok", None)), None):
+    if bare := next(
+        (
+            operation
+            for operation in operations
+            if operation.f in extracting and (operation.outcome, operation.value) == ("ok", None)
+        ),
+        None,
+    ):
         doubt = f"a successful {bare.f} returned no fencing token; check that its `value` matches the response"
         return structs.replace(result, doubt=doubt)
     doubt = _find_unreadable_values(record, workload) or result.doubt or _find_missed_faults(record, workload, operations)
@@ -173,14 +180,18 @@ def _find_unreadable_values(record: Record, workload: Workload) -> str:
 
 def _find_untested_guarantee(workload: Workload, operations: Sequence[Operation], result: HistoryResult) -> str:
     """Return why the operations could not have shown one of their model's anomalies, or an empty string."""
-    outcomes = Counter((one.f, one.outcome) for one in operations)
+    outcomes = Counter((operation.f, operation.outcome) for operation in operations)
     if outcomes["cas", "fail"] >= _SUSPICIOUS_CAS_FAILURES and not outcomes["cas", "ok"]:
         return "no compare-and-set succeeded; check the workload's `cas`"
     if workload.model == "register" and outcomes["read", "ok"] <= workload.keys:
         return "no read succeeded before the final one; check the workload's `read` and `timeout`"
-    if workload.model == "lock" and result.processes == 1 and all(one.value is None for one in operations):
+    if workload.model == "lock" and result.processes == 1 and all(operation.value is None for operation in operations):
         return "only one client asked for the lock, so it cannot have had two holders"
-    if "acquire" in workload.operations and all(one.value is None for one in operations) and not _was_contended(operations):
+    if (
+        "acquire" in workload.operations
+        and all(operation.value is None for operation in operations)
+        and not _was_contended(operations)
+    ):
         return f"{_NO_CONTENTION}; use fewer `keys`, more `clients`, or `members: random`"
     return ""
 
@@ -190,9 +201,9 @@ def _was_contended(operations: Sequence[Operation]) -> bool:
 
     A replica refuses everybody, and a member that has just been promoted or demoted did so part of the time.
     """
-    grants = [one for one in operations if (one.f, one.outcome) == ("acquire", "ok")]
-    first_grant = {one.member: one.start for one in reversed(grants)}
-    last_grant = {one.member: one.start for one in grants}
+    grants = [operation for operation in operations if (operation.f, operation.outcome) == ("acquire", "ok")]
+    first_grant = {grant.member: grant.start for grant in reversed(grants)}
+    last_grant = {grant.member: grant.start for grant in grants}
     holders: dict[Hashable, Operation] = {}
     for one in operations:
         holder = holders.get(one.key)
@@ -212,13 +223,21 @@ def _find_missed_faults(record: Record, workload: Workload, operations: Sequence
     windows, model = fault_windows(record), MODELS[workload.model]
     if not windows:
         return ""
-    began = min(one.intended for one in windows)
-    ended = max(began + _SHORTEST_FAULT_NS, *(one.reverted or one.injected or one.intended for one in windows))
-    if not any(one.outcome == "ok" and one.f in model.evidence and (one.end_ns or 0) < began for one in operations):
+    began = min(window.intended for window in windows)
+    ended = max(began + _SHORTEST_FAULT_NS, *(window.reverted or window.injected or window.intended for window in windows))
+    if not any(
+        operation.outcome == "ok" and operation.f in model.evidence and (operation.end_ns or 0) < began
+        for operation in operations
+    ):
         return f"no {model.noun} was acknowledged before the first fault"
-    if not any((one.start_ns or 0) <= ended and (one.end_ns is None or one.end_ns >= began) for one in operations):
+    if not any(
+        (operation.start_ns or 0) <= ended and (operation.end_ns is None or operation.end_ns >= began)
+        for operation in operations
+    ):
         return "no operation was sent during the faults; lower the workload's `every`, or hold the faults longer"
-    return describe_untested_version(record, [one for one in operations if one.f in model.evidence], noun=model.noun)
+    return describe_untested_version(
+        record, [operation for operation in operations if operation.f in model.evidence], noun=model.noun
+    )
 
 
 def _find_silent_members(record: Record, operations: Sequence[Operation]) -> str:
@@ -241,7 +260,7 @@ def _describe_unanswered_claims(record: Record, operations: Sequence[Operation])
     """Return a clause that names the members which left several claims in a row unanswered without being faulted, or ""."""
     faults = [(one, one.intended, one.reverted or NEVER) for one in fault_windows(record)]
     streaks, silent = Counter[str](), set[str]()
-    for one in (one for one in operations if one.f == "claim"):
+    for one in (operation for operation in operations if operation.f == "claim"):
         member, start, end = one.member or "", one.start_ns or 0, one.end_ns or NEVER
         faulted = any(began <= end and start <= ended and member in fault.affected_at(start) for fault, began, ended in faults)
         streaks[member] = streaks[member] + 1 if one.outcome == "unknown" and not faulted else 0
@@ -257,13 +276,13 @@ def _describe_avoided_members(record: Record, workload: Workload, operations: Se
         last_used = {one.member: one.start_ns or 0 for one in uses}
         return sorted(member for member, at in reverted.items() if last_used.get(member, at) < at)
 
-    avoided = unused_after_fault(one for one in operations if one.f in MODELS[workload.model].evidence)
+    avoided = unused_after_fault(operation for operation in operations if operation.f in MODELS[workload.model].evidence)
     if avoided and workload.members == "sticky":
         return f"; no client returned to {format_list(avoided)} after the fault (see `members: each`)"
-    reads = [one for one in operations if one.f == "read"] if workload.model == "register" else []
-    if never := {one.member or "" for one in reads} - {one.member for one in reads if one.outcome == "ok"}:
+    reads = [operation for operation in operations if operation.f == "read"] if workload.model == "register" else []
+    if never := {read.member or "" for read in reads} - {read.member for read in reads if read.outcome == "ok"}:
         return f"; no read succeeded on {format_list(sorted(never))}"
-    unread = unused_after_fault(one for one in reads if one.outcome == "ok")
+    unread = unused_after_fault(read for read in reads if read.outcome == "ok")
     return f"; no read succeeded on {format_list(unread)} after the fault" if unread else ""
 
 
@@ -282,8 +301,16 @@ def _describe_unread_upgrades(record: Record, workload: Workload) -> str:
 def _describe_outvoted_members(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:
     """Return a clause that names the members which disagreed in the final read and then refused it, or ""."""
     unread = _find_unread_members(record, workload)
-    reads = (one for one in operations if one.f in ("read", "drain") and one.outcome == "ok" and one.value) if unread else ()
-    answers = {one.member: frozenset(map(hashable, one.value)) for one in reads}
+    reads = (
+        (
+            operation
+            for operation in operations
+            if operation.f in ("read", "drain") and operation.outcome == "ok" and operation.value
+        )
+        if unread
+        else ()
+    )
+    answers = {read.member: frozenset(map(hashable, read.value)) for read in reads}
     agreed = {values for member, values in answers.items() if member not in unread}
     others = [member for member in unread if member in answers and answers[member] not in agreed]
     return f"; {format_list(others)} returned other values before refusing the final read" if others else ""
@@ -293,9 +320,9 @@ def _describe_lock_gaps(workload: Workload, operations: Sequence[Operation]) -> 
     """Return a clause if only one of a lock's two guarantees was tested, which is easy to overlook, or ""."""
     if workload.model != "lock":
         return ""
-    if all(one.value is None for one in operations if one.outcome == "ok"):
+    if all(operation.value is None for operation in operations if operation.outcome == "ok"):
         return "; no grant had a fencing token (`value`) to check"
-    competing = "acquire" in workload.operations and len({one.process for one in operations}) > 1
+    competing = "acquire" in workload.operations and len({operation.process for operation in operations}) > 1
     return f"; {_NO_CONTENTION}, so only fencing tokens were checked" if competing and not _was_contended(operations) else ""
 
 
@@ -314,7 +341,9 @@ def _find_unbounded_loss(result: HistoryResult, may_lose: int) -> str:
 
 def _is_everything_lost(result: HistoryResult) -> bool:
     """Return whether the final read lacks every acknowledged write, or every write to one key."""
-    return result.emptied or any(one.kind == "lost" and len(one.affected) == result.acknowledged for one in result.anomalies)
+    return result.emptied or any(
+        anomaly.kind == "lost" and len(anomaly.affected) == result.acknowledged for anomaly in result.anomalies
+    )
 
 
 def _precedes_faults(record: Record, lost: Anomaly, *, by: int) -> bool:
@@ -332,7 +361,10 @@ def _shortest_loss(lost: Anomaly) -> int:
 def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
     """Return a clause that places operations in time, relative to the injection that they followed or else to the first."""
     windows = fault_windows(record)
-    first, last = min(one.start_ns or 0 for one in operations), max(one.end_ns or 0 for one in operations)
+    first, last = (
+        min(operation.start_ns or 0 for operation in operations),
+        max(operation.end_ns or 0 for operation in operations),
+    )
     if not windows:
         return ""
     window = next((one for one in reversed(windows) if one.intended <= last and one.intended - first < 10**9), windows[0])
@@ -343,7 +375,7 @@ def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
     fault = f"the {window.fault}"
     if sum(one.fault == window.fault for one in windows) > 1:
         fault += f" of {format_list(window.members)}" * bool(window.version) + f" ({window.node})"
-    sent = max(one.start_ns or 0 for one in operations)
+    sent = max(operation.start_ns or 0 for operation in operations)
     later = dict.fromkeys(
         f"the {one.fault}"
         for one in windows

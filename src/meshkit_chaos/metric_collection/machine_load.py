@@ -188,9 +188,9 @@ class LocalMachine:
         self._last = now
         unthrottled = self._sample_unthrottled_wait({pid: used.wait_s for (pid, _), used in zip(now, deltas, strict=True)})
         self._used = _ProcessUsage(
-            self._used.seconds + sum(one.seconds for one in deltas),
-            self._used.io_bytes + sum(one.io_bytes for one in deltas),
-            self._used.wait_s + max((one.wait_s for one in deltas), default=0.0),
+            self._used.seconds + sum(delta.seconds for delta in deltas),
+            self._used.io_bytes + sum(delta.io_bytes for delta in deltas),
+            self._used.wait_s + max((delta.wait_s for delta in deltas), default=0.0),
         )
         waits = (
             [_make_sample(MEMBER_WAIT_SECONDS, "for", "processor", self._used.wait_s), *unthrottled]

@@ -58,7 +58,9 @@ def format_selector(selector: Selector, select: tuple[Matcher, ...] = ()) -> str
 def server_side_matchers(selector: Selector) -> tuple[Matcher, ...]:
     """Return the matchers of a selector that the server applies, which excludes those on member labels."""
     return tuple(
-        one for one in selector.matchers if one.name not in RECORDED_LABELS and not _repeats_metric_name(one, selector)
+        matcher
+        for matcher in selector.matchers
+        if matcher.name not in RECORDED_LABELS and not _repeats_metric_name(matcher, selector)
     )
 
 

@@ -163,7 +163,7 @@ class Sampler:
     def _background_workers(self) -> list[Scraper | ExternalSource | Prober | Annotator | MachineSampler]:
         """Return the scraper, probers and other components that run until they are stopped."""
         sources = (self._source, self._scraper, *self._probers, self._annotator, self._machine_sampler)
-        return [one for one in sources if one is not None]
+        return [source for source in sources if source is not None]
 
     def stop(self) -> None:
         """Start no new scrapes or probes. ``run`` returns once those in progress finish, which takes one timeout at most."""

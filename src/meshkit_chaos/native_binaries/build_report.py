@@ -54,7 +54,9 @@ def read_report(data: bytes, *, path: str) -> BuildReport:
         raise UsageError(
             f"{path} is not a result of `native build`: {error}", hint="create one with `native build --out`"
         ) from error
-    all_ok = bool(report.binaries) and all(one.ok and one.facts is not None and not one.problems for one in report.binaries)
+    all_ok = bool(report.binaries) and all(
+        binary.ok and binary.facts is not None and not binary.problems for binary in report.binaries
+    )
     if report.ok and not all_ok:
         raise UsageError(f"{path} reports success, but lists a binary that failed", hint="build again")
     return report

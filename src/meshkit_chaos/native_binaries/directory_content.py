@@ -118,9 +118,9 @@ class _Walker:
 
 def hash_content(entries: Collection[Entry]) -> str:
     """Return the SHA-256 of a directory build. Raises OSError."""
-    files = (one for one in entries if one.kind != "directory")
+    files = (entry for entry in entries if entry.kind != "directory")
     return hash_listing(
-        (one.kind, one.name, one.source if one.kind == "link" else _hash_file(Path(one.source))) for one in files
+        (file.kind, file.name, file.source if file.kind == "link" else _hash_file(Path(file.source))) for file in files
     )
 
 

@@ -242,7 +242,11 @@ def _check_parameters(step: FaultStep, fault: Fault, environment: EnvironmentDes
         reason = f"the members' disks have only {size_text(environment.disk)}, so leaving that much free would have no effect"
         yield PlanRejection(step=step.id, key="with", reason=reason, hint="use a smaller value, such as 0b")
     targets = (step.target.dependency,) if step.target.dependency is not None else step.target.names or members
-    for port in (step.parameters[one.name] for one in fault.parameters if one.type == "port" and one.name in step.parameters):
+    for port in (
+        step.parameters[parameter.name]
+        for parameter in fault.parameters
+        if parameter.type == "port" and parameter.name in step.parameters
+    ):
         for one in environment.all_programs:
             if one.name in targets and port not in one.ports:
                 reason = f"{one.name} has no port {port!r}" + _did_you_mean(str(port), one.ports)

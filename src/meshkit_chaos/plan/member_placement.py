@@ -32,14 +32,14 @@ def matches_placement(target: Target, placement: Placement | None) -> bool:
 
 def describe_existing_placements(target: Target, placements: Collection[Placement]) -> str:
     """List the members' values for each placement key of a target, as a suffix for an error message."""
-    found = {"nodes": {one.node for one in placements}} if target.node else {}
+    found = {"nodes": {placement.node for placement in placements}} if target.node else {}
     if target.zone:
-        found["zones"] = {one.zone for one in placements}
+        found["zones"] = {placement.zone for placement in placements}
     for key in target.labels or ():
-        if values := {one.labels[key] for one in placements if key in one.labels}:
+        if values := {placement.labels[key] for placement in placements if key in placement.labels}:
             found[f"values of {key}"] = values
         else:
-            found["labels"] = {name for one in placements for name in one.labels}
+            found["labels"] = {name for placement in placements for name in placement.labels}
     return "".join(f"; the members' {what}: {', '.join(sorted(values - {''})) or 'none'}" for what, values in found.items())
 
 

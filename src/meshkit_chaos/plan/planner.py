@@ -68,7 +68,7 @@ def make_plan(
         raise CannotRun(
             f"scenario {scenario.id} cannot run in environment {environment.name}: " + "; ".join(map(str, reasons)),
             hint="fix or upgrade the plug-in"
-            if any(PLUGIN_BUG in str(one) for one in reasons)
+            if any(PLUGIN_BUG in str(reason) for reason in reasons)
             else "choose another environment with --env, or change the scenario",
         )
     steps = compile_steps(
@@ -78,7 +78,9 @@ def make_plan(
     has_faults = any(isinstance(node, InjectNode) for node in nodes)
     # Older versions cannot read a plan that names these actions, so only the plans that use them do.
     unused = set(DESTRUCTIVE_CONDITIONS).difference(destructive_actions(scenario))
-    capabilities = structs.replace(capabilities, conditions=tuple(one for one in capabilities.conditions if one not in unused))
+    capabilities = structs.replace(
+        capabilities, conditions=tuple(condition for condition in capabilities.conditions if condition not in unused)
+    )
     return Plan(
         scenario=scenario,
         environment=environment,

@@ -191,7 +191,9 @@ class _StepCompiler:
 
         If too few are left, all candidates are returned, so that the feasibility check finds one that cannot move.
         """
-        movable = tuple(one for one in candidates if (one in self.upgraded) == (target_version(step.parameters) == "old"))
+        movable = tuple(
+            candidate for candidate in candidates if (candidate in self.upgraded) == (target_version(step.parameters) == "old")
+        )
         count = requested_target_count(step.target, len(movable))
         if not 0 < count <= len(movable):
             return candidates

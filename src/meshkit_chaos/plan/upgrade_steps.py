@@ -42,7 +42,9 @@ def find_upgrade_rejections(nodes: tuple[Node, ...], environment: EnvironmentDes
     """Yield the first reason, if any, why the planned upgrades are impossible."""
     kind, upgrades = kind_of(environment), upgrade_nodes(nodes)
     rollouts = (node.step for node in nodes if isinstance(node, InjectNode) and node.step.fault == ROLLOUT.kind)
-    if not kind.virtual and (step := next((one for one in rollouts if not is_done_by_controller(one.parameters)), None)):
+    if not kind.virtual and (
+        step := next((rollout for rollout in rollouts if not is_done_by_controller(rollout.parameters)), None)
+    ):
         reason = "rollout needs all members of a Kubernetes Deployment as its targets, and no `between`"
         hint = "to replace members one at a time, use the fault rolling-restart"
         yield PlanRejection(step=step.id, key="target", reason=reason, hint=hint)

@@ -49,7 +49,7 @@ def count_values(node: Aggregation, samples: Iterable[Sample], name: str) -> lis
     labels = (*node.labels, name) if node.by else node.labels
     counting = Aggregation("count", node.body, node.by, labels, None)
     return aggregate(
-        counting, (Sample(set_label(one.labels, name, _format_label_number(one.value)), 1.0) for one in samples), None
+        counting, (Sample(set_label(sample.labels, name, _format_label_number(sample.value)), 1.0) for sample in samples), None
     )
 
 

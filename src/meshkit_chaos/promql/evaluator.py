@@ -339,7 +339,7 @@ class _Evaluation:
         if name == "absent_over_time":
             return absent(node.args[-1], present=bool(windows))
         if name == "last_over_time":  # the only one that keeps the metric name
-            return [Sample(one.labels, one.values[-1]) for one in windows]
+            return [Sample(window.labels, window.values[-1]) for window in windows]
         results = self._reduce_windows(node, windows, at_ns)
         return self._drop_metric_names(node, results, f"{name}()")
 
@@ -348,14 +348,14 @@ class _Evaluation:
         name = node.function
         if name == "quantile_over_time":
             q = self.number(node.args[0], at_ns)
-            return [(one.labels, quantile(q, one.values)) for one in windows]
+            return [(window.labels, quantile(q, window.values)) for window in windows]
         if name in OVER_TIME:
-            return [(one.labels, OVER_TIME[name](one.values)) for one in windows]
+            return [(window.labels, OVER_TIME[name](window.values)) for window in windows]
         if name == "predict_linear":
             ahead = self.number(node.args[1], at_ns)
-            rates = ((one.labels, predict_linear(one, at_ns, ahead)) for one in windows)
+            rates = ((window.labels, predict_linear(window, at_ns, ahead)) for window in windows)
         else:
-            rates = ((one.labels, RATES[name](one, self._settings)) for one in windows)
+            rates = ((window.labels, RATES[name](window, self._settings)) for window in windows)
         return [(labels, value) for labels, value in rates if value is not None]
 
     def _eval_range(self, function: str, node: Node, at_ns: int) -> list[Window]:

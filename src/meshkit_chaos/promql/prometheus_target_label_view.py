@@ -80,7 +80,9 @@ class PrometheusView(LabelView):
         nodes = tuple(walk(query.root))
         self._named = referenced_names(query) | {node.value for node in nodes if isinstance(node, Text)}
         # Probe series have no other label to join on, and `exported_member` only makes sense next to our `member`.
-        self._keeps_member = EXPORTED_MEMBER in self._named or any(one.metric in PROBE_SERIES for one in query.selectors)
+        self._keeps_member = EXPORTED_MEMBER in self._named or any(
+            selector.metric in PROBE_SERIES for selector in query.selectors
+        )
         replacing = (node.args[3:] for node in nodes if isinstance(node, Call) and node.function == "label_replace")
         self._instance_patterns = [
             Pattern.compile(pattern.value)
@@ -111,7 +113,7 @@ class PrometheusView(LabelView):
         if not self._named.isdisjoint(("job", "exported_job")):
             labels.setdefault("job", self._config.jobs[member])
         address = self._config.addresses.get(member)
-        if address and any(one.matches(address) and not one.matches(member) for one in self._instance_patterns):
+        if address and any(pattern.matches(address) and not pattern.matches(member) for pattern in self._instance_patterns):
             labels["instance"] = address
 
     def matchable_values(self, stored: Labels, name: str) -> tuple[str, ...]:

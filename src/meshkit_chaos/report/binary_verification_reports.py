@@ -57,8 +57,8 @@ def sanitise_keeping_indent(line: str) -> str:
 
 def format_build_report(report: BuildReport) -> str:
     """Format the build result of each binary as text, followed by a summary sentence."""
-    blocks = [_format_binary(one) for one in report.binaries]
-    good = sum(one.ok for one in report.binaries)
+    blocks = [_format_binary(binary) for binary in report.binaries]
+    good = sum(binary.ok for binary in report.binaries)
     binaries = f"{len(report.binaries)} {'binary is' if len(report.binaries) == 1 else 'binaries are'}"
     last = f"{good} of {binaries} valid for environment {report.environment}"
     return "\n".join((*blocks, last))

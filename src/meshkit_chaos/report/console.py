@@ -139,7 +139,7 @@ def format_verdict_table(
 def _format_dirty_reason(invocation: InvocationVerdict, *, width: int) -> list[str]:
     """Return why the environment is dirty, because the table may show only a failure or an abort."""
     runs = (run for run in invocation.runs if run.environment == "dirty")
-    reason = next((one.sentence for run in runs for one in run.findings if one.id == "environment"), "")
+    reason = next((finding.sentence for run in runs for finding in run.findings if finding.id == "environment"), "")
     return ["", *_wrap(one_line(reason), width=width, indent="  ")] if reason else []
 
 
@@ -196,7 +196,7 @@ def _describe_other_objectives(repetition: Repetition, runs: Sequence[Verdict], 
     for finding in (one for one in findings if one.verdict == "pass" and one.history and one.history.untested):
         lines.setdefault(finding.id, f"note: {one_line(finding.sentence)}")
     starts = [one for run in runs for one in run.findings if one.id.startswith(FAILED_START_PREFIX) and one.verdict == "fail"]
-    lines = {one.id: f"failed: {one_line(one.sentence)}" for one in starts[:1]} | lines
+    lines = {start.id: f"failed: {one_line(start.sentence)}" for start in starts[:1]} | lines
     already = {one.id for one in (*findings, *starts) if one_line(one.sentence) in shown}
     return [line for name, line in lines.items() if name not in already]
 

@@ -129,7 +129,7 @@ def trend_lines(scenario: str, results: Sequence[PastScenario], objective: str |
 
 def _objective_trend_lines(name: str, runs: Sequence[tuple[PastScenario, PastRun]]) -> list[str]:
     """Format one objective's trend: a heading with a sparkline and the limit, and a table row for each run."""
-    measurements = [(past, run, one) for past, run in runs for one in run.objectives if one.name == name]
+    measurements = [(past, run, objective) for past, run in runs for objective in run.objectives if objective.name == name]
     ends = [end for _, _, one in measurements for end in (one.lo, one.hi, one.limit) if end is not None]
     scale = max(ends, default=0) or 1
     rows = [
@@ -189,8 +189,14 @@ def comparison_lines(differences: Sequence[ObjectiveDifference], *, names: tuple
     """Format a comparison of two sets of results as a table, with one row for each scenario and objective."""
     head = ("scenario", "objective", *(one_line(name) for name in names), "difference")
     rows = [
-        (one.scenario, one.objective or "(verdict)", _format_side(one.before), _format_side(one.after), one.difference)
-        for one in differences
+        (
+            difference.scenario,
+            difference.objective or "(verdict)",
+            _format_side(difference.before),
+            _format_side(difference.after),
+            difference.difference,
+        )
+        for difference in differences
     ]
     return align_columns([head, *rows])
 

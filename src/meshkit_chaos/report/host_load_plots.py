@@ -66,7 +66,7 @@ def _build_points(
             start=sample.start,
             end=sample.end,
             value=round(100 * share(sample), 1),
-            state="bad" if any(one.start < sample.end and sample.start < one.end for one in periods) else "good",
+            state="bad" if any(period.start < sample.end and sample.start < period.end for period in periods) else "good",
         )
         for sample in samples
     )

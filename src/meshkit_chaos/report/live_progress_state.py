@@ -76,7 +76,7 @@ def _faults_without(progress: Progress, node: str) -> tuple[tuple[str, str], ...
 
 def _update_indicator(progress: Progress, event: ev.IndicatorChanged) -> Progress:
     """Return a run's live progress, updated with an indicator's new state (good, bad or unknown)."""
-    others = tuple(one for one in progress.indicators if one[0] != event.indicator)
+    others = tuple(indicator for indicator in progress.indicators if indicator[0] != event.indicator)
     return replace(progress, indicators=tuple(sorted((*others, (event.indicator, event.state)))))
 
 

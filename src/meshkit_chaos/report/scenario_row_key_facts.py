@@ -84,5 +84,5 @@ def list_noted_problems(runs: Iterable[Verdict]) -> list[str]:
 
 def list_tolerated_violations(runs: Iterable[Verdict]) -> list[str]:
     """Describe each invariant that passed although it was violated for a while, such as by two primaries."""
-    passed = (one for run in runs for one in run.findings if one.invariant and one.verdict == "pass")
+    passed = (finding for run in runs for finding in run.findings if finding.invariant and finding.verdict == "pass")
     return list({one.id: one.sentence for one in passed if TOLERATED in one.sentence}.values())

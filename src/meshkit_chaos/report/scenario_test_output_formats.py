@@ -113,7 +113,7 @@ def _sweep_to_json(sweep: OffsetSweep) -> dict[str, Any]:
     return {
         "cycle": sweep.cycle.ns,
         "failing": sweep.share("fail"),
-        "strikes": [{"moment": one.verdict.moment, "verdict": one.verdict.verdict} for one in sweep.runs],
+        "strikes": [{"moment": run.verdict.moment, "verdict": run.verdict.verdict} for run in sweep.runs],
         "runs_to_find": sweep.runs_to_find_failure(),
         "sentence": sweep.describe(),
     }

@@ -30,7 +30,7 @@ def find_zoom_ranges(windows: Sequence[FaultWindow], marks: Sequence[PlotMark], 
     They cover the first few periods with an active fault (``windows``), the first few measured recoveries (``marks``), and ±5 s
     around the first injection.
     """
-    faults = [(one.intended, axis.end if one.reverted is None else one.reverted) for one in windows]
+    faults = [(window.intended, axis.end if window.reverted is None else window.reverted) for window in windows]
     named = [
         ("fault" if len(faults) == 1 else f"fault {number}", *span) for number, span in enumerate(faults[:_MAX_RANGES], start=1)
     ]

@@ -21,7 +21,7 @@ def describe_versions(event: ev.VersionsIdentified) -> str:
     """Describe the builds that differ between the versions of an upgrade, as in ``from node 1a2b… to node 3c4d…``."""
 
     def name(member: ev.MemberUp) -> str:
-        several = "+".join(one.name for one in member.executables) if member.other_executables else ""
+        several = "+".join(executable.name for executable in member.executables) if member.other_executables else ""
         return several or re.sub(":[0-9a-f]{64}$", "", member.binary)
 
     def builds(members: Iterable[ev.MemberUp]) -> str:

@@ -35,7 +35,9 @@ def binaries_used_by(*programs: ProgramDescription) -> tuple[str, ...]:
 
 def programs_in_binary(environment: EnvironmentDescription, name: str) -> tuple[str, ...]:
     """Return the paths inside a binary that commands execute. The path is empty if they execute the binary itself."""
-    paths = (one.command[0].partition("/")[2] for one in environment.all_programs if binary_name_of(one.command) == name)
+    paths = (
+        program.command[0].partition("/")[2] for program in environment.all_programs if binary_name_of(program.command) == name
+    )
     return tuple(dict.fromkeys(expand_variables(environment, path) for path in paths))
 
 

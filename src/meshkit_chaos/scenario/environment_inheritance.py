@@ -50,7 +50,10 @@ class MergedEnvironment:
     def locate(self, problems: Iterable[Problem]) -> list[Problem]:
         """Return problems of the merged tree with the path and line of the file that each one is in."""
         paths = list(self.sources)
-        return [replace(one, path=paths[one.line // _LINES_PER_FILE], line=one.line % _LINES_PER_FILE) for one in problems]
+        return [
+            replace(problem, path=paths[problem.line // _LINES_PER_FILE], line=problem.line % _LINES_PER_FILE)
+            for problem in problems
+        ]
 
 
 def merge_with_bases(data: bytes, *, path: str, read_base: BaseReader) -> MergedEnvironment:
@@ -62,7 +65,7 @@ def merge_with_bases(data: bytes, *, path: str, read_base: BaseReader) -> Merged
 def _resolve(path: str, sources: dict[str, bytes], read_base: BaseReader) -> ParsedYaml:
     """Return the merged tree of ``path``, which is the last of ``sources``. Its base files are added to ``sources``."""
     parsed, offset = parse_yaml(sources[path], path=path), (len(sources) - 1) * _LINES_PER_FILE
-    problems = [replace(one, line=one.line + offset) for one in parsed.problems]
+    problems = [replace(problem, line=problem.line + offset) for problem in parsed.problems]
     if parsed.root is None:
         return ParsedYaml(None, tuple(problems))
     root = _shift_lines(parsed.root, offset) if offset else parsed.root

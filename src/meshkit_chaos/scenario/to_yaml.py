@@ -51,7 +51,7 @@ def scenario_to_yaml(scenario: Scenario, *, environment: str | None) -> str:
     document["indicators"] = {
         indicator.name: _dump_indicator(indicator) for indicator in scenario.indicators if indicator.name in used
     }
-    document |= _omit_empty(workloads={one.name: _dump_workload(one) for one in scenario.workloads})
+    document |= _omit_empty(workloads={workload.name: _dump_workload(workload) for workload in scenario.workloads})
     document["scenarios"] = [_dump_scenario(scenario)]
     return yaml.dump(
         document, Dumper=_NoAliasDumper, sort_keys=False, allow_unicode=True, width=_LINE_WIDTH, default_flow_style=None

@@ -71,7 +71,11 @@ def load_scenarios(
         every = round_every or (metrics.every if metrics is not None else field_default(MetricsSettings.every))
         context = LintContext(environment=environment, round_every=every, exported=exported)
         drafts, indicators = _build_and_lint(validated, findings, context)
-        if is_selected is not None and not validated.problems and any(one.severity == "error" for one in findings.problems):
+        if (
+            is_selected is not None
+            and not validated.problems
+            and any(problem.severity == "error" for problem in findings.problems)
+        ):
             findings.problems[:] = _lint_selection(validated, findings, context, is_selected)
     is_valid = not any(found.severity == "error" for found in (*parsed.problems, *validated.problems, *findings.problems))
     if find_rejections is not None and environment is not None and is_valid:
@@ -209,11 +213,11 @@ def _lint_selection(
     text, whole, part = validated.text, replace(findings, problems=[]), replace(findings, problems=[])
     assert text is not None
     drafts, _ = _build_and_lint(validated, whole, structs.replace(context, environment=None))
-    if any(one.severity == "error" for one in whole.problems):
+    if any(problem.severity == "error" for problem in whole.problems):
         return findings.problems
     chosen = {number: draft.scenario for number, draft in enumerate(drafts) if is_selected(draft.scenario)}
-    indicators = {one.name for scenario in chosen.values() for one in scenario.indicators}
-    workloads = {one.name for scenario in chosen.values() for one in scenario.workloads}
+    indicators = {indicator.name for scenario in chosen.values() for indicator in scenario.indicators}
+    workloads = {workload.name for scenario in chosen.values() for workload in scenario.workloads}
     used = {
         "scenarios": [text.scenarios[number] for number in chosen],
         "indicators": {name: one for name, one in (text.indicators or {}).items() if name in indicators},

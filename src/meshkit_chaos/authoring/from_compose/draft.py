@@ -58,13 +58,15 @@ def format_environment(draft: Draft, project: UserProject, folder: Path) -> str:
         "name": f"compose-{to_member_name(project.name)[:50]}".rstrip("-"),
         "kind": "compose",
         "compose": {key: value for key, value in compose.items() if value},
-        "members": [_member_entry(one, draft.ports[one.name], common) for one in layout.members],
+        "members": [_member_entry(member, draft.ports[member.name], common) for member in layout.members],
         "ports": common,
         "dependencies": [
-            {"name": draft.aliases[one.name], "service": one.name} if one.name in draft.aliases else {"name": one.name}
-            for one in layout.dependencies
+            {"name": draft.aliases[dependency.name], "service": dependency.name}
+            if dependency.name in draft.aliases
+            else {"name": dependency.name}
+            for dependency in layout.dependencies
         ],
-        "clients": [{"name": one.name, "once": True} for one in layout.jobs],
+        "clients": [{"name": job.name, "once": True} for job in layout.jobs],
         **draft.keys,
     }
     header = "# The containers of your Compose project. `meshkit-chaos init --from` guessed these values, so check them.\n"

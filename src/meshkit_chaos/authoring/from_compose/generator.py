@@ -40,7 +40,7 @@ def find_fitting_packs(members: Sequence[Service]) -> list[str]:
     """Return the packs for the cluster that these members form. A single server or a Redis without cluster mode has none."""
     servers = set(map(server_of, members))
     plain_redis = servers == {"redis"} and not any("cluster" in f"{one.image_name} {one.settings}".lower() for one in members)
-    if plain_redis or sum(one.replicas for one in members) == 1:
+    if plain_redis or sum(member.replicas for member in members) == 1:
         return []
     return [name for name, adapter in ADAPTERS.items() if servers == set(adapter.servers)]
 
@@ -48,9 +48,11 @@ def find_fitting_packs(members: Sequence[Service]) -> list[str]:
 def guesses_as_json(draft: Draft) -> dict[str, object]:
     layout = draft.layout
     return {
-        "members": [{"name": name, "ports": draft.ports[one.name]} for one in layout.members for name in one.member_names],
-        "dependencies": [one.name for one in layout.dependencies],
-        "jobs": [one.name for one in layout.jobs],
+        "members": [
+            {"name": name, "ports": draft.ports[member.name]} for member in layout.members for name in member.member_names
+        ],
+        "dependencies": [dependency.name for dependency in layout.dependencies],
+        "jobs": [job.name for job in layout.jobs],
         "other_services": [one.name for one in layout.others],
         "secrets": list(draft.keys.get("secrets", ())),
         "notes": draft.notes,
@@ -65,5 +67,5 @@ def describe_guesses(draft: Draft) -> Iterator[str]:
         by_ports.setdefault(ports, []).extend(member.member_names)
     yield from (f"members: {', '.join(names)} ({ports})" for ports, names in by_ports.items())
     parts = {"dependencies": layout.dependencies, "one-off jobs": layout.jobs, "other services": layout.others}
-    yield from (f"{part}: {', '.join(one.name for one in services)}" for part, services in parts.items() if services)
+    yield from (f"{part}: {', '.join(service.name for service in services)}" for part, services in parts.items() if services)
     yield from (f"note: {note}" for note in draft.notes)

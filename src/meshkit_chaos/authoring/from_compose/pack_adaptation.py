@@ -107,7 +107,9 @@ def _adapt_nats(draft: Draft) -> None:
     _note_size(draft)
     members = draft.layout.members
     # Routes between the servers have credentials of their own.
-    clients = [replace(one, settings=re.sub(r"\bcluster\W*\{(?:[^{}]|\{[^{}]*\})*\}", "", one.settings)) for one in members]
+    clients = [
+        replace(member, settings=re.sub(r"\bcluster\W*\{(?:[^{}]|\{[^{}]*\})*\}", "", member.settings)) for member in members
+    ]
     user = _first_setting(clients, "user|NATS_USERNAME").rstrip(",")
     if _first_setting(members, "accounts"):
         draft.notes.append(f"NATS has accounts; if clients must log in, set the variable `login` as {draft.base} shows")
@@ -115,9 +117,11 @@ def _adapt_nats(draft: Draft) -> None:
         draft.keys["vars"] = {"login": f',"user":{json.dumps(user)},"pass":"{_add_secret(draft, "NATS_PASSWORD", password)}"'}
     elif token := _first_setting(clients, "auth|token|NATS_TOKEN"):
         draft.keys["vars"] = {"login": f',"auth_token":"{_add_secret(draft, "NATS_TOKEN", token)}"'}
-    if silent := [one.name for one in members if one.command and not one.port_setting(SERVERS["nats"].ports["monitor"][1])]:
+    if silent := [
+        member.name for member in members if member.command and not member.port_setting(SERVERS["nats"].ports["monitor"][1])
+    ]:
         draft.notes.append(f"no monitoring port was found for {', '.join(silent)}; the pack needs `--http_port 8222`")
-    if not any(re.search(r"(?i)jetstream|-js\b", one.settings) for one in members):
+    if not any(re.search(r"(?i)jetstream|-js\b", member.settings) for member in members):
         draft.notes.append("JetStream does not seem to be enabled; the pack needs `--jetstream`")
 
 
@@ -172,11 +176,11 @@ def _adapt_redis_cluster(draft: Draft) -> None:
 
 def _adapt_redis_sentinel(draft: Draft) -> None:
     members = draft.layout.members
-    sentinels = [one for one in members if server_of(one) == "sentinel"]
-    servers = [one for one in members if one not in sentinels]
+    sentinels = [member for member in members if server_of(member) == "sentinel"]
+    servers = [member for member in members if member not in sentinels]
     if not sentinels or not servers:
         raise UsageError(
-            f"expected both Redis servers and Sentinels among {', '.join(one.name for one in members)}",
+            f"expected both Redis servers and Sentinels among {', '.join(member.name for member in members)}",
             hint="start each Sentinel with a `command` that runs redis-sentinel, or omit --mesh",
         )
     draft.ports = {name: {"main": ports["client"]} for name, ports in draft.ports.items()}

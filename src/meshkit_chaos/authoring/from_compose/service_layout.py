@@ -42,15 +42,15 @@ def guess_layout(services: Sequence[Service], *, servers: Collection[str], chose
 
     Raises UsageError if there are no members.
     """
-    services = [one for one in services if one.replicas]
-    names = [one.name for one in services]
+    services = [service for service in services if service.replicas]
+    names = [service.name for service in services]
     if unknown := [name for name in chosen if to_member_name(name) not in names]:
         raise UsageError(f"--member {unknown[0]}: there is no such service", hint=f"available: {', '.join(names)}")
     if repeated := [name for name, count in Counter(container_names(services)).items() if count > 1]:
         raise UsageError(f"two services would both be named {repeated[0]} in the environment", hint="rename one of them")
-    lasting = [one for one in services if not _is_job(one)]
+    lasting = [service for service in services if not _is_job(service)]
     if chosen:
-        members = [one for one in services if one.name in map(to_member_name, chosen)]
+        members = [service for service in services if service.name in map(to_member_name, chosen)]
     elif servers:
         members = [one for one in lasting if server_of(one) in servers and not _is_helper(one)]
     else:
@@ -63,7 +63,7 @@ def guess_layout(services: Sequence[Service], *, servers: Collection[str], chose
     return Layout(
         members=members,
         dependencies=dependencies,
-        jobs=[one for one in services if one not in lasting and one not in members],
+        jobs=[service for service in services if service not in lasting and service not in members],
         others=[one for one in rest if one not in dependencies],
     )
 
@@ -85,9 +85,9 @@ def _is_job(service: Service) -> bool:
 
 def _guess_members(services: Sequence[Service]) -> list[Service]:
     """Return the services whose program runs in several containers, without the well-known stores that those use."""
-    programs = {one.name: server_of(one).replace("sentinel", "redis") or one.image for one in services}
-    sizes = Counter(programs[one.name] for one in services for _ in one.member_names)
-    found = [one for one in services if sizes[programs[one.name]] > 1] or list(services)
+    programs = {service.name: server_of(service).replace("sentinel", "redis") or service.image for service in services}
+    sizes = Counter(programs[service.name] for service in services for _ in service.member_names)
+    found = [service for service in services if sizes[programs[service.name]] > 1] or list(services)
     stores = {
         programs[store.name]
         for store in filter(server_of, found)

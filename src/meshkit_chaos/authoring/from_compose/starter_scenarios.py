@@ -25,16 +25,16 @@ _MAX_HEALTH_DELAY_S: Final = 300
 def add_starter_scenarios(draft: Draft) -> None:
     """Add the members' ports, their readiness check and a scenario file. Raises UsageError if a member has no known port."""
     members = draft.layout.members
-    draft.ports = {one.name: {"main": _guess_port(one)} for one in members}
-    paths = {_health_path(one) for one in members}
+    draft.ports = {member.name: {"main": _guess_port(member)} for member in members}
+    paths = {_health_path(member) for member in members}
     path = paths.pop() if len(paths) == 1 else ""
     kind, request = ("http", {"url": f"http://{_ADDRESS}{path}"}) if path else ("tcp", {"address": _ADDRESS})
-    if all(one.health_check for one in members):
+    if all(member.health_check for member in members):
         draft.notes.append("a member is ready when its Compose health check passes")
     else:
         draft.keys["ready"] = {kind: request, "within": "60s"}
         draft.notes.append("a member is ready when it accepts connections, because not every member has a health check")
-    delay_s = max((one.health_delay_s for one in members if one.health_check), default=None)
+    delay_s = max((member.health_delay_s for member in members if member.health_check), default=None)
     if delay_s is not None and delay_s > _MAX_HEALTH_DELAY_S:
         draft.notes.append(
             f"a scenario can pass while a member is unhealthy, because Docker may take {delay_s}s to report that"

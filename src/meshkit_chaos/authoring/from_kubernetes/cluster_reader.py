@@ -102,7 +102,7 @@ async def _read_objects(context: KubeContext, wanted: Sequence[tuple[str, str]],
         snapshot.workloads = [await _read_workload(api, namespace, kind=kind, name=name) for kind, name in wanted]
         with _note_if_forbidden(snapshot, "you may not list Services, so no probe goes through one"):
             snapshot.services = await api.items(SERVICES.path(namespace))
-        for name in sorted(set(config_map_names([one["spec"] for one in snapshot.workloads]))):
+        for name in sorted(set(config_map_names([workload["spec"] for workload in snapshot.workloads]))):
             with _note_if_forbidden(snapshot, f"you may not read the ConfigMap {name}, so its settings were ignored"):
                 snapshot.config_maps[name] = dig(await api.find(_CONFIG_MAPS.path(namespace, name)), "data", {})
     finally:

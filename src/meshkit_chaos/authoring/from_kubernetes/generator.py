@@ -93,7 +93,7 @@ def _choose_containers(pod: Sequence[Container], *, servers: Sequence[str], name
 
 def _name_members(containers: Sequence[Container]) -> list[Container]:
     """Name members after their workload, as its pods are, but after their container if they share a pod."""
-    sharing = Counter(reference_of(one.workload) for one in containers)
+    sharing = Counter(reference_of(container.workload) for container in containers)
     named: dict[str, Container] = {}
     for one in containers:
         name = (one.name if sharing[reference_of(one.workload)] > 1 else name_of(one.workload))[:_MAX_PREFIX].rstrip("-")
@@ -104,11 +104,14 @@ def _name_members(containers: Sequence[Container]) -> list[Container]:
 
 def _set_time_limits(draft: Draft, containers: Sequence[Container]) -> None:
     """Allow for the pods' grace periods and readiness probes, even in a scenario that restarts every member in turn."""
-    grace_s, ready_s = max(one.grace_s for one in containers), _READY_S + max(one.health_delay_s for one in containers)
+    grace_s, ready_s = (
+        max(container.grace_s for container in containers),
+        _READY_S + max(container.health_delay_s for container in containers),
+    )
     draft.keys["ready"] = {**draft.keys["ready"], "within": f"{ready_s}s"}
     draft.keys["stop_within"] = f"{grace_s + _EXIT_MARGIN_S}s"
     draft.notes.append(f"a member may take {ready_s} s to become ready, and its grace period is {grace_s} s")
-    restarts = sum(one.replicas for one in containers) if draft.base else 1
+    restarts = sum(container.replicas for container in containers) if draft.base else 1
     minutes = _MIN_TIMEOUT_MINUTES + math.ceil(restarts * (grace_s + ready_s) / 60)
     rewrite(draft, r"^(?=    steps:)", f"    timeout: {minutes}m\n")
 
@@ -141,10 +144,10 @@ def _format_environment(
 ) -> str:
     common = draft.ports[members[0].name]
     entries = [
-        {**_workload_entry(one), "count": one.replicas}
-        | ({} if one.name == name_of(one.workload) else {"name": one.name})
-        | ({} if draft.ports[one.name] == common else {"ports": draft.ports[one.name]})
-        for one in members
+        {**_workload_entry(member), "count": member.replicas}
+        | ({} if member.name == name_of(member.workload) else {"name": member.name})
+        | ({} if draft.ports[member.name] == common else {"ports": draft.ports[member.name]})
+        for member in members
     ]
     keys = {
         "version": 1,
@@ -157,8 +160,8 @@ def _format_environment(
         "members": entries if len(entries) > 1 else entries[0],
         "ports": common,
         "dependencies": [
-            {"name": one.name, **_workload_entry(one)} | ({"ports": {"main": one.ports[0]}} if one.ports else {})
-            for one in stores
+            {"name": store.name, **_workload_entry(store)} | ({"ports": {"main": store.ports[0]}} if store.ports else {})
+            for store in stores
         ],
     }
     return _HEADER + format_keys(keys | draft.keys)

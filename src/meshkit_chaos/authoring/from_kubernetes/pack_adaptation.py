@@ -28,7 +28,7 @@ _POD_START_S: Final = 60
 def adapt_pack(draft: Draft, pack: Pack, *, members: Sequence[Container], snapshot: Snapshot) -> None:
     """Add the members' ports, and a pack's base file and scenarios. Raises UsageError if the members do not fit the pack."""
     if pack.name == "meshkit":
-        draft.ports = {one.name: _meshkit_ports(one, snapshot) for one in members}
+        draft.ports = {member.name: _meshkit_ports(member, snapshot) for member in members}
         add_pack_files(draft, pack, _adapt_meshkit)
     elif pack.name == "redis-sentinel":
         _require_servers_and_sentinels(members)
@@ -42,7 +42,7 @@ def adapt_pack(draft: Draft, pack: Pack, *, members: Sequence[Container], snapsh
     draft.keys["ready"] = base["ready"]
     # Both run programs on this machine, which cannot resolve the members' names.
     draft.keys["remove"] = [key for key in ("clients", "named_levers") if key in base]
-    extra = _POD_START_S + max(one.health_delay_s for one in members)
+    extra = _POD_START_S + max(member.health_delay_s for member in members)
     waits = r"((?:rollback: \{|steady_state: \{for: \w+, |indicator: [\w-]+, )within: |until: [\w-]+, timeout: )(\d+)s"
     rewrite(draft, waits, lambda found: f"{found[1]}{int(found[2]) + extra}s")
     rewrite(draft, r"^    timeout: \d+m\n", "")
@@ -51,9 +51,9 @@ def adapt_pack(draft: Draft, pack: Pack, *, members: Sequence[Container], snapsh
 
 
 def _require_servers_and_sentinels(members: Sequence[Container]) -> None:
-    sentinels = sum(server_of(one) == "sentinel" for one in members)
+    sentinels = sum(server_of(member) == "sentinel" for member in members)
     if sentinels in {0, len(members)}:
-        workloads = ", ".join(dict.fromkeys(reference_of(one.workload) for one in members))
+        workloads = ", ".join(dict.fromkeys(reference_of(member.workload) for member in members))
         raise UsageError(
             f"no {'Redis server' if sentinels else 'Sentinel'} was found in {workloads}",
             hint="if another workload runs it, name that workload with a second --from",
@@ -95,7 +95,9 @@ def _adapt_meshkit(draft: Draft) -> None:
     _leave_out(draft, "fault: (clock|certificate)-", "Kubernetes environments have no clock or certificate faults")
     if not stores:
         _leave_out(draft, "dependency: leases|links: everyone", "no second --from names a lease store with one replica")
-    if not any("lease_store.py" in one.command and one.ports for one in stores):  # only the stand-in's store counts late writes
+    if not any(
+        "lease_store.py" in store.command and store.ports for store in stores
+    ):  # only the stand-in's store counts late writes
         del draft.files["chaos-scenarios-fencing.yaml"]
 
 

@@ -45,23 +45,23 @@ _SERVICE_SCENARIO: Final = """
 
 def add_starter_scenarios(draft: Draft, members: Sequence[Container], snapshot: Snapshot) -> None:
     """Add the members' ports, readiness check and metrics, and a scenario file. Raises UsageError if a port is unknown."""
-    draft.ports = {one.name: {"main": _guess_port(one, snapshot)} for one in members}
-    probes = [_http_probe(one) for one in members]
+    draft.ports = {member.name: {"main": _guess_port(member, snapshot)} for member in members}
+    probes = [_http_probe(member) for member in members]
     probe = probes[0] if probes.count(probes[0]) == len(probes) else {}
     check = _build_check(probe, _ADDRESS)
     draft.keys["ready"] = check
     draft.notes.append(f"a member is ready when its pod is ready and it {'responds' if probe else 'accepts connections'}")
-    if not probe and any(dig(one.spec, "readinessProbe.httpGet") for one in members):
+    if not probe and any(dig(member.spec, "readinessProbe.httpGet") for member in members):
         draft.notes.append("HTTP readiness probes were not copied, because they differ, name a host or may contain a password")
     _add_metrics(draft, members, snapshot)
     if "https://" in format_flow(draft.keys):
         draft.keys["tls"] = {"insecure": True}
         draft.notes.append("like the kubelet, the probes do not verify certificates; see `tls`")
-    recover_s = _RECOVER_S + max(one.health_delay_s for one in members)
+    recover_s = _RECOVER_S + max(member.health_delay_s for member in members)
     has_probes = any(
         spec.keys() & {"readinessProbe", "startupProbe"}
-        for one in members
-        for spec in (*one.pod["spec"]["containers"], *one.pod["spec"].get("initContainers", ()))
+        for member in members
+        for spec in (*member.pod["spec"]["containers"], *member.pod["spec"].get("initContainers", ()))
     )
     if not has_probes:
         draft.notes.append("the pods have no readiness probe, so a Service sends requests to a pod that is still starting")
@@ -72,7 +72,7 @@ def add_starter_scenarios(draft: Draft, members: Sequence[Container], snapshot: 
         path=probe.get("path", ""),
         recover_s=recover_s,
         ready_s=recover_s if has_probes else 0,
-        ready_lag_s=max(_readiness_lag_s(one, copied=bool(probe)) for one in members),
+        ready_lag_s=max(_readiness_lag_s(member, copied=bool(probe)) for member in members),
     )
     _add_service_scenario(draft, members[0], snapshot, probe=probe, recover_s=recover_s)
 
@@ -96,7 +96,7 @@ def _build_check(probe: dict[str, Any], address: str) -> dict[str, Any]:
 
 def _selecting_services(member: Container, snapshot: Snapshot) -> list[KubeObject]:
     labels = dig(member.pod, "metadata.labels", {}).items()
-    return [one for one in snapshot.services if (wanted := dig(one, "spec.selector")) and wanted.items() <= labels]
+    return [service for service in snapshot.services if (wanted := dig(service, "spec.selector")) and wanted.items() <= labels]
 
 
 def _routes(member: Container, snapshot: Snapshot) -> Iterator[tuple[KubeObject, int, int]]:
@@ -143,7 +143,7 @@ def find_metrics(member: Container, snapshot: Snapshot) -> tuple[int, str]:
 
 
 def _add_metrics(draft: Draft, members: Sequence[Container], snapshot: Snapshot) -> None:
-    found = {one.name: find_metrics(one, snapshot) for one in members}
+    found = {member.name: find_metrics(member, snapshot) for member in members}
     urls = {url for _, url in found.values()}
     if len(urls) > 1 or "" in urls:
         draft.notes.append("no metrics are scraped, because the members have no prometheus.io annotations in common")

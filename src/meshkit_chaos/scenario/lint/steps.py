@@ -163,7 +163,7 @@ def _lint_target_in_environment(target: Target, at: Location, environment: Envir
     for number, name in enumerate(target.names):
         if name not in members:
             hint = at.suggest(name, members) or f"members: {', '.join(members[:8])}"
-            if any(one.name == name for one in environment.dependencies):
+            if any(dependency.name == name for dependency in environment.dependencies):
                 hint = f"write `target: {{dependency: {name}}}`"
             at.child("names", number).report("MC118", f"{environment.name} has no member {name!r}", hint=hint)
     if target.count is not None and target.count > len(members):

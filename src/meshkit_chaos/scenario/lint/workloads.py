@@ -25,7 +25,7 @@ def lint_workload_objectives(draft: ScenarioDraft, context: LintContext) -> None
         if workload is not None:
             models.setdefault(workload.model, at.child(objective.form))
     faults = [
-        one.step.fault for one in draft.steps if isinstance(one.step, FaultStep) and one.step.fault in _DATA_LOSING_FAULTS
+        step.step.fault for step in draft.steps if isinstance(step.step, FaultStep) and step.step.fault in _DATA_LOSING_FAULTS
     ]
     if faults and "register" in models and models.keys().isdisjoint({"set", "queue"}):
         message = f"a register can pass although the {faults[0]} fault loses data, because the next write hides the loss"

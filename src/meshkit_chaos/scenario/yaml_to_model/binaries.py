@@ -59,7 +59,9 @@ def _lint_use(binary: BinaryDescription, description: EnvironmentDescription, at
     if binary.name not in binaries_used_by(*description.all_programs):
         hint = f"use {template} in `command` or `env` instead of its path, or remove the binary"
         at.report("MC146", f"no command uses the binary {binary.name}, so no run tests it", hint=hint, of_key=True)
-    elif binary.native != "any" and not any(template in word for one in description.all_programs for word in one.command):
+    elif binary.native != "any" and not any(
+        template in word for program in description.all_programs for word in program.command
+    ):
         _report_indirect_use(binary.name, at)
 
 

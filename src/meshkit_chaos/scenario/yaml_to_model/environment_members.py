@@ -33,8 +33,8 @@ def build_members(text: EnvironmentText, defaults: MemberDescription | None = No
         names = (text.members.name.replace(_INDEX_TEMPLATE, str(index + 1)) for index in range(text.members.count))
         return tuple(structs.replace(common, name=name) for name in names)
     return tuple(
-        _apply_member_overrides(one, common) if isinstance(one, MemberText) else structs.replace(common, name=one)
-        for one in text.members
+        _apply_member_overrides(member, common) if isinstance(member, MemberText) else structs.replace(common, name=member)
+        for member in text.members
     )
 
 

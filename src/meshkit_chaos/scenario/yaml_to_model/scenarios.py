@@ -132,7 +132,9 @@ def build_scenario_draft(
     indicators = tuple(found.indicator for name, found in measured.items() if name in used)
     complete = structs.replace(scenario, indicators=indicators)
     workloads = (context.workloads or {}).values()
-    complete = structs.replace(complete, workloads=tuple(one for one in workloads if one.name in complete.named_workloads))
+    complete = structs.replace(
+        complete, workloads=tuple(workload for workload in workloads if workload.name in complete.named_workloads)
+    )
     return ScenarioDraft(
         scenario=complete,
         text=text,

@@ -59,7 +59,7 @@ def _lint_operations(operations: Collection[str], model: ModelName, *, at: Locat
         hint = at.suggest(f, known) or f"its operations: {', '.join(known)}"
         at.report(_RULE, f"the {model} model has no operation {f!r}", hint=hint, of_key=True)
     if set(operations) <= set(known) and set(operations) not in map(set, rules.workloads):
-        choices = "; or ".join(" and ".join(one) for one in rules.workloads)
+        choices = "; or ".join(" and ".join(workload) for workload in rules.workloads)
         at.report(_RULE, f"these operations cannot check the {model} model", hint=f"define {choices}", of_key=True)
 
 

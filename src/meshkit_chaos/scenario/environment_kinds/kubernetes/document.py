@@ -81,14 +81,18 @@ def _build_description(text: KubernetesText, shared: EnvironmentDescription) -> 
         container=groups[0].container,
         groups=groups if len(groups) > 1 else (),
         counts_in_cluster=entries[0].count is None,
-        dependency_ports={one.name: one.ports for one in dependencies if isinstance(one.ports, dict)},
+        dependency_ports={
+            dependency.name: dependency.ports for dependency in dependencies if isinstance(dependency.ports, dict)
+        },
         pause_helper=build_value(PauseHelper, text.pause_helper) if text.pause_helper else None,
         deploy=build_value(ManifestFiles, text.deploy, manifests=tuple(text.deploy.manifests)) if text.deploy else None,
     )
     return structs.replace(
         shared,
         members=tuple(member for entry in entries for member in _build_members(entry, text)),
-        dependencies=tuple(DependencyDescription(name=one.name, ports=tuple(one.ports or ())) for one in dependencies),
+        dependencies=tuple(
+            DependencyDescription(name=dependency.name, ports=tuple(dependency.ports or ())) for dependency in dependencies
+        ),
         env=dict(text.env or {}),
         drain=text.drain.to_drain_settings() if text.drain else None,
         stop_within=text.stop_within or DEFAULT_STOP_TIMEOUT,
