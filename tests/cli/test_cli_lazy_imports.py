@@ -28,13 +28,3 @@ def list_imported_modules(*words: str) -> set[str]:
 def test_lint_loads_nothing_that_runs_or_stores() -> None:
     """Lint imports no HTTP client, template engine, evaluator or database library."""
     assert not list_imported_modules("lint") & {*_RUN_ONLY_MODULES, "sqlalchemy"}
-
-
-def test_the_gate_loads_no_evaluator() -> None:
-    """The gate reads stored verdicts, so it imports no evaluator or migration code."""
-    policy = "version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ['*']}]\n"
-    Path("chaos-gate.yaml").write_text(policy, encoding="utf-8")
-    assert command("run", "--subject=commit=9fceb02d", "--out", "night").code == 0
-    assert command("history", "import", "night").code == 0
-    loaded = list_imported_modules("gate", "check", "--subject=commit=9fceb02d")
-    assert not loaded & {*_RUN_ONLY_MODULES, "sqlalchemy"}

@@ -201,7 +201,6 @@ def _resolve_history_location(location: StrPath | None) -> str:
 
 
 def _optional_str(path: StrPath | None) -> str | None:
-    """Convert a path to a string, passing None through."""
     return None if path is None else os.fspath(path)
 
 

@@ -87,5 +87,4 @@ def _format_row_label(difference: BuildDifference) -> str:
 
 
 def _escape_and_truncate(text: str) -> str:
-    """Truncate untrusted text and escape it for Markdown."""
     return escape_markdown(truncate(text, _MAX_TEXT_LENGTH))

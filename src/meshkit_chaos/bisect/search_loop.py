@@ -25,6 +25,7 @@ from meshkit_chaos.commit_builds.commit_range import OLDEST, CommitRange, iter_p
 from meshkit_chaos.environments.secret_resolution import Secrets, learn_scenarios
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.execution.environment_per_run import compute_environment_class
+from meshkit_chaos.history.storage_url_opener import open_remote_store
 from meshkit_chaos.logs import logger
 from meshkit_chaos.redaction.credentials import format_command
 from meshkit_chaos.scenario.model import Scenario
@@ -130,7 +131,6 @@ class Bisection:
         )
 
     def _builds_in_range(self) -> dict[str, CommitBuild]:
-        """Return the known builds of the commits in the searched range, by commit hash."""
         return {commit: build for commit, build in self.runner.builds.known.items() if commit in self.history.position}
 
     def _apply_limit(self, trial: CommitTrial) -> CommitTrial:
@@ -160,8 +160,6 @@ class Bisection:
     def _exchange_trials(self) -> None:
         """Upload this machine's bisect run results and download those of other machines, if a shared location is set."""
         if self.share is not None:
-            from meshkit_chaos.history.storage_url_opener import open_remote_store  # noqa: PLC0415  # start-up time
-
             with open_remote_store(self.share) as shared:
                 self.log.sync_with(shared)
 

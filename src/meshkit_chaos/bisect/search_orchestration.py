@@ -10,7 +10,8 @@ from typing import Final
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
 from meshkit_chaos.bisect.commit_run_store import TrialStore
-from meshkit_chaos.bisect.inputs_from_history import RecordedFailure
+from meshkit_chaos.bisect.html_report import render_bisect_page
+from meshkit_chaos.bisect.inputs_from_history import RecordedFailure, find_recorded_failures
 from meshkit_chaos.bisect.result_json_types import BisectResult
 from meshkit_chaos.bisect.search_algorithm import SearchSettings
 from meshkit_chaos.bisect.search_loop import RESUME_HINT, Bisection
@@ -67,8 +68,6 @@ def find_failed_night(
     With ``new``, only a failure that directly follows a pass counts. A scenario that is requested by ``name`` may have passed
     since, because a rare failure does not occur in every nightly run. With ``good``, other branches are left out.
     """
-    from meshkit_chaos.bisect.inputs_from_history import find_recorded_failures  # noqa: PLC0415  # only needed with a history
-
     scenarios, environment, _ = load_scenarios_and_environment(options.file, options.environment, lambda one: one.id == name)
     ids = [scenario.id for scenario in select_scenarios(scenarios.scenarios, patterns=[name] if name else [], tags=[])]
     with open_history(history) as opened_history:
@@ -116,8 +115,6 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
 
     ``failure`` is a failed nightly run from the history, which provides defaults such as the good and the bad commit.
     """
-    from meshkit_chaos.bisect.html_report import render_bisect_page  # noqa: PLC0415  # start-up time
-
     if failure is not None and not (search.good and search.bad):
         logger.info(_describe_failure(failure))
     good_ref = search.good or (failure.good if failure else "")

@@ -185,7 +185,6 @@ def key_facts(result: BisectResult) -> list[tuple[str, str]]:
 
 
 def format_bisect_text(result: BisectResult) -> str:
-    """Format the result of a bisect search for a terminal."""
     facts = [f"  {label:<9} {value}" for label, value in key_facts(result)]
     command = [f"To reproduce: {result.command}"] if result.command else []
     return "\n".join([result.sentence, *facts, *result.notes, *command])

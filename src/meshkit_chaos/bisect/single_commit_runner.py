@@ -207,7 +207,6 @@ class CommitRunner:
 
 
 def this_machine() -> str:
-    """Return the host name of this machine."""
     return os.uname().nodename
 
 

@@ -64,7 +64,6 @@ def comment_on_ticket(tracker: Tracker, report: NotifyAction, result: BisectResu
 
 
 def _build_message(result: BisectResult, *, cause: str, link: str) -> Message:
-    """Build the notification message that presents a bisect result on a ticket."""
     notes = Section(heading="Notes", points=tuple(Point(text=note) for note in result.notes))
     return Message(
         title=result.sentence,

@@ -223,13 +223,11 @@ def _needs_another_pair(pairs: Sequence[TrialPair], wanted: int) -> bool:
 
 
 def _unfinished_result(comparison: CompareOptions, *notes: str) -> CompareResult:
-    """Return an inconclusive result for a comparison that did not finish."""
     return CompareResult(
         base=comparison.base, head=comparison.head, verdict="inconclusive", sentence="Not compared", notes=notes
     )
 
 
 def _write_result(out: Path, result: CompareResult) -> None:
-    """Write ``compare.json`` and ``compare.md`` to the directory ``out``."""
     write_derived(out / "compare.json", encode_pretty(result))
     write_derived(out / "compare.md", format_comparison_markdown(result).encode())

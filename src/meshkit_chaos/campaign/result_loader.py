@@ -166,7 +166,6 @@ def _evaluate_control_runs(
 
 
 def _scenario_title(line: RunAnnounced, invocation: InvocationStarted) -> str:
-    """Return the title of a logged run's scenario, from the first line of the invocation log."""
     return next((scenario.title for scenario in invocation.scenarios if scenario.id == line.scenario), "")
 
 

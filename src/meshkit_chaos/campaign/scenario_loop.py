@@ -55,9 +55,7 @@ class CampaignListener(Protocol):
         """Handle the start of the scenario's run with this number. A retry repeats the previous run."""
         ...
 
-    def on_verdict(self, verdict: Verdict) -> None:
-        """Handle the verdict of a finished run."""
-        ...
+    def on_verdict(self, verdict: Verdict) -> None: ...
 
     def on_rejected(self, scenario: Scenario, reason: str) -> None:
         """Handle a scenario that could not be run."""

@@ -245,7 +245,6 @@ def _duration_tunable(scenario: Scenario, step: FaultStep | WaitStep, key: str, 
         return
 
     def with_duration(seconds: float) -> Scenario:
-        """Return the scenario with the step's duration set to this number of seconds."""
         return _replace_step(scenario, step.id, (structs.replace(step, **{key: Duration.of_seconds(seconds)}),))
 
     yield TunableValue(
@@ -281,7 +280,6 @@ def _parameter_tunable(scenario: Scenario, step: FaultStep, name: str, parameter
     whole = parameter.type == "integer"
 
     def with_parameter(number: float) -> Scenario:
-        """Return the scenario with the fault's parameter set to this number."""
         written = float(number) if parameter.type in {"integer", "number"} else parameter.written(number)
         return _replace_step(scenario, step.id, (structs.replace(step, parameters={**step.parameters, name: written}),))
 

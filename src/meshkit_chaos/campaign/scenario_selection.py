@@ -30,7 +30,6 @@ def select_scenarios(
 
 
 def selection_filter(patterns: Sequence[str], tags: Sequence[str] = ()) -> ScenarioFilter:
-    """Return a function that determines whether ``select_scenarios`` selects a scenario."""
     return lambda scenario: (
         (not patterns or any(fnmatchcase(scenario.id, pattern) for pattern in patterns))
         and (not tags or have_common_name(tags, scenario.tags))

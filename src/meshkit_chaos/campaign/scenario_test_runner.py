@@ -181,7 +181,6 @@ def adapt_world_to_roles(world: World, scenario: Scenario) -> World:
 
 
 async def _run_and_close(request: RunSetup, environment: ScriptedEnvironment, clock: VirtualClock) -> None:
-    """Execute one run, and then close its simulated environment."""
     try:
         await run_once(request, clock)
     finally:

@@ -37,7 +37,6 @@ class Shard:
         return cls(int(found[1]), int(found[2]))
 
     def __str__(self) -> str:
-        """Format the shard as ``I/N``."""
         return f"{self.number}/{self.total}"
 
     def part(self, scenarios: tuple[Scenario, ...]) -> tuple[Scenario, ...]:

@@ -49,7 +49,6 @@ class JobContext(Struct, frozen=True, kw_only=True):
 
     @property
     def is_scheduled(self) -> bool:
-        """Whether a schedule started the pipeline."""
         return _EVENTS.get(self.event) == "schedule"
 
     def require_trusted_branch(self) -> str:
@@ -94,7 +93,6 @@ def _split_ref(ref: str) -> dict[str, str]:
 
 
 def _github(variables: Mapping[str, str]) -> JobContext:
-    """Return the context of a GitHub Actions job."""
     ref, event, repository = (variables.get(f"GITHUB_{name}", "") for name in ("REF", "EVENT_NAME", "REPOSITORY"))
     try:
         default = str(json.loads(Path(variables["GITHUB_EVENT_PATH"]).read_bytes())["repository"]["default_branch"])
@@ -129,7 +127,6 @@ def _azure(variables: Mapping[str, str]) -> JobContext:
 
 
 def _gitlab(variables: Mapping[str, str]) -> JobContext:
-    """Return the context of a GitLab CI job."""
     tag, request, url = (variables.get(f"CI_{name}", "") for name in ("COMMIT_TAG", "MERGE_REQUEST_IID", "PROJECT_URL"))
     branch = variables.get("CI_COMMIT_BRANCH") or variables.get("CI_COMMIT_REF_NAME", "")
     return JobContext(

@@ -26,7 +26,6 @@ def changed_variables(changes: Mapping[str, str | None]) -> Iterator[None]:
     """Set environment variables inside the block. None removes a variable."""
 
     def apply(values: Mapping[str, str | None]) -> None:
-        """Set or remove each variable."""
         for name, value in values.items():
             if value is None:
                 os.environ.pop(name, None)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import gc
 import sys
 
+from meshkit_chaos.cli.app import run
+
 
 def reduce_gc_frequency() -> None:
     """Make the cyclic garbage collector run less often, because commands build large, long-lived object trees.
@@ -15,15 +17,8 @@ def reduce_gc_frequency() -> None:
 
 
 def main() -> None:
-    """Run the ``meshkit-chaos`` console script and exit. ``--version`` is answered before the commands are imported."""
-    if sys.argv[1:] == ["--version"]:
-        from meshkit_chaos import __version__  # noqa: PLC0415  # start-up time
-
-        sys.stdout.write(f"meshkit-chaos {__version__}\n")
-        sys.exit(0)
+    """Run the ``meshkit-chaos`` console script and exit."""
     reduce_gc_frequency()
-    from meshkit_chaos.cli.app import run  # noqa: PLC0415  # start-up time
-
     code = run(sys.argv[1:])
     gc.freeze()  # skips garbage collection at exit, which takes a tenth of a short command's time
     sys.exit(code)

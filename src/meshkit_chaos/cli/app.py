@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import importlib
+import json
 import os
+import pkgutil
 import sys
 import traceback
 from collections.abc import Callable, Sequence
@@ -23,50 +24,56 @@ from meshkit_chaos.logs import logger, redact
 
 _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
     "Get started": {
-        "demo": ("demo", "Run four example scenarios on a local etcd cluster."),
-        "init": ("init", "Create an example scenario file, its tests and an environment."),
-        "doctor": ("doctor", "Check which environments and faults this machine supports."),
+        "demo": ("meshkit_chaos.cli.demo", "Run four example scenarios on a local etcd cluster."),
+        "init": ("meshkit_chaos.cli.init", "Create an example scenario file, its tests and an environment."),
+        "doctor": ("meshkit_chaos.cli.doctor", "Check which environments and faults this machine supports."),
     },
     "Write scenarios": {
-        "new": ("new", "Add a scenario and its tests to a scenario file."),
-        "lint": ("lint", "Check scenario, test, environment, policy and override files."),
-        "test": ("test", "Test scenarios against a simulated system, in virtual time."),
-        "plan": ("plan", "Show what a run would do, or why it cannot run."),
-        "calibrate": ("calibrate", "Freeze and kill all members to find indicators that miss an outage."),
-        "list": ("list", "List the available faults, or the scenarios of a file."),
-        "rule": ("rule", "Explain a lint rule."),
-        "schema": ("schema", "Print the JSON Schema of a file type, for editors."),
+        "new": ("meshkit_chaos.cli.new", "Add a scenario and its tests to a scenario file."),
+        "lint": ("meshkit_chaos.cli.lint", "Check scenario, test, environment, policy and override files."),
+        "test": ("meshkit_chaos.cli.test", "Test scenarios against a simulated system, in virtual time."),
+        "plan": ("meshkit_chaos.cli.plan", "Show what a run would do, or why it cannot run."),
+        "calibrate": ("meshkit_chaos.cli.calibrate", "Freeze and kill all members to find indicators that miss an outage."),
+        "list": ("meshkit_chaos.cli.list", "List the available faults, or the scenarios of a file."),
+        "rule": ("meshkit_chaos.cli.rule", "Explain a lint rule."),
+        "schema": ("meshkit_chaos.cli.schema", "Print the JSON Schema of a file type, for editors."),
     },
     "Run": {
-        "run": ("run", "Run scenarios and evaluate their objectives."),
-        "env": ("env", "Start, stop and inspect persistent environments."),
-        "recover": ("recover", "Roll back the faults that a crashed run left behind."),
+        "run": ("meshkit_chaos.cli.run", "Run scenarios and evaluate their objectives."),
+        "env": ("meshkit_chaos.cli.env", "Start, stop and inspect persistent environments."),
+        "recover": ("meshkit_chaos.cli.recover", "Roll back the faults that a crashed run left behind."),
     },
     "Inspect results": {
-        "report": ("judge_and_report", "Regenerate the reports of stored runs."),
-        "judge": ("judge_and_report", "Evaluate a stored run again."),
-        "check-history": ("check_history", "Check recorded client operations for lost writes and stale reads."),
-        "export-history": ("export_history", "Print the client operations that a run recorded."),
-        "history": ("history", "Store, list, compare and synchronise the results of past runs."),
-        "dashboard": ("dashboard", "Serve or export a dashboard of results and trends."),
+        "report": ("meshkit_chaos.cli.judge_and_report", "Regenerate the reports of stored runs."),
+        "judge": ("meshkit_chaos.cli.judge_and_report", "Evaluate a stored run again."),
+        "check-history": (
+            "meshkit_chaos.cli.check_history",
+            "Check recorded client operations for lost writes and stale reads.",
+        ),
+        "export-history": ("meshkit_chaos.cli.export_history", "Print the client operations that a run recorded."),
+        "history": ("meshkit_chaos.cli.history", "Store, list, compare and synchronise the results of past runs."),
+        "dashboard": ("meshkit_chaos.cli.dashboard", "Serve or export a dashboard of results and trends."),
     },
     "Investigate": {
-        "bisect": ("bisect", "Find the commit that made a scenario fail."),
-        "compare": ("compare", "Build two commits, run scenarios on both, and compare the results."),
-        "shrink": ("shrink", "Reduce a failing scenario to the fewest and mildest faults."),
-        "worst": ("worst", "Find the injection offset that causes the longest recovery."),
-        "mutate": ("mutate", "Check that objectives fail when a stored run's samples are distorted."),
+        "bisect": ("meshkit_chaos.cli.bisect", "Find the commit that made a scenario fail."),
+        "compare": ("meshkit_chaos.cli.compare", "Build two commits, run scenarios on both, and compare the results."),
+        "shrink": ("meshkit_chaos.cli.shrink", "Reduce a failing scenario to the fewest and mildest faults."),
+        "worst": ("meshkit_chaos.cli.worst", "Find the injection offset that causes the longest recovery."),
+        "mutate": ("meshkit_chaos.cli.mutate", "Check that objectives fail when a stored run's samples are distorted."),
     },
     "CI and release": {
-        "gate": ("gate", "Decide whether a build may be released, based on its results."),
-        "ci": ("ci", "Do the work of one CI job, on any CI system."),
-        "pipelines": ("pipelines", "Generate CI pipelines, and check them for steps that hide failures."),
-        "notify": ("notify", "Send notifications and open tickets for results."),
-        "comment": ("comment", "Post a bisect result on its ticket, or a compare result on its pull request."),
-        "native": ("native", "Build, verify and compare native (ahead-of-time compiled) binaries."),
+        "gate": ("meshkit_chaos.cli.gate", "Decide whether a build may be released, based on its results."),
+        "ci": ("meshkit_chaos.cli.ci", "Do the work of one CI job, on any CI system."),
+        "pipelines": ("meshkit_chaos.cli.pipelines", "Generate CI pipelines, and check them for steps that hide failures."),
+        "notify": ("meshkit_chaos.cli.notify", "Send notifications and open tickets for results."),
+        "comment": (
+            "meshkit_chaos.cli.comment",
+            "Post a bisect result on its ticket, or a compare result on its pull request.",
+        ),
+        "native": ("meshkit_chaos.cli.native", "Build, verify and compare native (ahead-of-time compiled) binaries."),
     },
 }
-"""The commands of each help section, with each command's module name and summary."""
+"""The commands of each help section, with each command's module and summary."""
 _COMMANDS: Final = {name: entry for group in _GROUPS.values() for name, entry in group.items()}
 DIRTY, USAGE, INTERNAL = 3, 4, 5
 
@@ -79,13 +86,10 @@ class _LazyGroup(CommandGroup):
         return list(_COMMANDS)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Import and return the named command, or return None if there is no such command."""
         del ctx
         if cmd_name not in _COMMANDS:
             return None
-        module = importlib.import_module(f"meshkit_chaos.cli.{_COMMANDS[cmd_name][0]}")
-        command = getattr(module, f"{cmd_name.replace('-', '_')}_command")
-        assert isinstance(command, click.Command)
+        command: click.Command = pkgutil.resolve_name(f"{_COMMANDS[cmd_name][0]}:{cmd_name.replace('-', '_')}_command")
         return command
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -99,6 +103,7 @@ class _LazyGroup(CommandGroup):
 
 @click.group(
     cls=_LazyGroup,
+    commands=[click.Command(name) for name in _COMMANDS],  # placeholders, from which click corrects a misspelt name
     context_settings={"help_option_names": ["-h", "--help"]},
     epilog="Exit codes: 0 pass, 1 fail, 2 inconclusive, invalid or not run, 3 environment left dirty, 4 wrong command line "
     "or file, 5 internal error.",
@@ -165,7 +170,7 @@ def _call(work: Callable[[], object], *, errors_as_json: bool) -> tuple[int, boo
 
 def _report_os_error(error: OSError) -> int:
     """Log an operating system error and return the exit code. An error that the user cannot fix counts as internal."""
-    from meshkit_chaos.cli.os_error_messages import convert_os_error  # noqa: PLC0415  # only needed after an error
+    from meshkit_chaos.cli.os_error_messages import convert_os_error  # noqa: PLC0415  # every command would load this
 
     user_error = convert_os_error(error)
     if user_error is None:
@@ -182,7 +187,7 @@ def _report_dirty_runs(out: Path) -> bool:
 
     Only the journals are read, because any other part of the results may have caused the error.
     """
-    from meshkit_chaos.campaign.result_loader import find_dirty_runs, is_torn_down  # noqa: PLC0415  # only needed after an error
+    from meshkit_chaos.campaign.result_loader import find_dirty_runs, is_torn_down  # noqa: PLC0415  # every command would load this
 
     runs = find_dirty_runs(out)
     for folder in runs:
@@ -196,7 +201,6 @@ def _report_dirty_runs(out: Path) -> bool:
 
 
 def _log_error(error: ChaosError) -> None:
-    """Log the error's message and hint."""
     if isinstance(error, DocumentError):
         logger.error(error.message)
         return
@@ -207,7 +211,5 @@ def _log_error(error: ChaosError) -> None:
 
 def _format_error_json(error: ChaosError) -> str:
     """Format the error as one line of JSON. It goes to stderr, because scripts take any output on stdout for a result."""
-    import json  # noqa: PLC0415  # start-up time
-
     fields = {"type": type(error).__name__, "category": error.who, "message": redact(error.message), "hint": redact(error.hint)}
     return json.dumps({"error": fields}, ensure_ascii=False)

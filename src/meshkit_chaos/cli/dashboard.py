@@ -14,6 +14,9 @@ from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.cli.project_defaults import LISTED_POLICY_FILE, from_project
 from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES
+from meshkit_chaos.dashboard.monitoring.grafana_json_generator import render_grafana_files
+from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
+from meshkit_chaos.dashboard.server.startup import serve
 from meshkit_chaos.dashboard.site_export import export_with_badges
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.current_project import detect_project
@@ -138,8 +141,6 @@ def serve_command(host: str, port: int, **options: Any) -> int:
 
     It also serves /metrics for Prometheus, /badge/…, /api/v1/… (described by /api/openapi.json), /evidence/… and /healthz.
     """
-    from meshkit_chaos.dashboard.server.startup import serve  # noqa: PLC0415  # start-up time
-
     serve(host=host, port=port, **options)
     return 0
 
@@ -158,8 +159,6 @@ def metrics_command(file: Path, history: str, artifacts: str | None, **shown: An
 
     Use this with the node exporter's textfile collector if you do not run the dashboard server.
     """
-    from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: PLC0415  # start-up time
-
     with open_history(history, artifacts=artifacts) as opened:
         text = StatusFeeds(build_sources(opened, **shown, compare="", project="mesh")).metrics()
     if str(file) == "-":
@@ -174,8 +173,6 @@ def metrics_command(file: Path, history: str, artifacts: str | None, **shown: An
 @FORMAT
 def grafana_command(folder: Path, form: str) -> int:
     """Write a Grafana dashboard and Prometheus alert rules for this tool's metrics into DIR."""
-    from meshkit_chaos.dashboard.monitoring.grafana_json_generator import render_grafana_files  # noqa: PLC0415  # start-up time
-
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError as error:

@@ -18,6 +18,7 @@ from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.campaign.scenario_loop import Campaign
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.cli.verdict_output import print_verdict
+from meshkit_chaos.demo_history.generator import generate_history
 from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
 from meshkit_chaos.errors import UsageError
@@ -107,8 +108,6 @@ def demo_command(
 
 def _generate_demo_history(folder: Path, *, nights: int, today: datetime | None, output_format: str) -> int:
     """Generate a history of simulated nightly runs in ``folder``, print the commands that display it, and return 0."""
-    from meshkit_chaos.demo_history.generator import generate_history  # noqa: PLC0415  # start-up time
-
     make_folders(folder)
     day = None if today is None else int(today.replace(tzinfo=UTC).timestamp()) * 10**9
     generate_history(folder, count=nights, day=day)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -15,7 +14,11 @@ from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.cli.project_defaults import POLICY_FILE, from_project, is_given
 from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.gate.audit_log import GateLog, verify_log
+from meshkit_chaos.gate.backtest import run_backtest
+from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
+from meshkit_chaos.gate.policy_selftest import run_self_test
 from meshkit_chaos.gate.release_check_workflow import Gate, check_release
 from meshkit_chaos.gate.shared_history import find_shared_history
 from meshkit_chaos.gate.tested_digests import TESTED
@@ -24,9 +27,12 @@ from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project, existing_overrides
-
-if TYPE_CHECKING:
-    from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.report.gate_json import decision_json
+from meshkit_chaos.report.gate_junit import decision_junit
+from meshkit_chaos.report.gate_markdown import decision_markdown
+from meshkit_chaos.report.gate_text import decision_text
+from meshkit_chaos.report.gate_wording import format_headline, format_log_entry
+from meshkit_chaos.report.text_escaping import one_line
 
 EXIT_UNDECIDED = 2
 POLICY_OPTION = click.option(
@@ -119,8 +125,6 @@ def check_command(
     decision = check_release(gate, rules, subject, history=history, artifacts=artifacts, remote=remote, tested=tested)
     _print_decision(decision, form)
     if form != "text":
-        from meshkit_chaos.report.gate_wording import format_headline  # noqa: PLC0415  # start-up time
-
         logger.info(format_headline(decision))
     return decision.exit_code
 
@@ -129,20 +133,12 @@ def _print_decision(decision: Decision, output_format: str) -> None:
     """Print a gate decision as JSON, Markdown, JUnit XML or text."""
     match output_format:
         case "json":
-            from meshkit_chaos.report.gate_json import decision_json  # noqa: PLC0415  # start-up time
-
             click.echo(decision_json(decision), nl=False)
         case "markdown":
-            from meshkit_chaos.report.gate_markdown import decision_markdown  # noqa: PLC0415  # start-up time
-
             click.echo(decision_markdown(decision), nl=False)
         case "junit":
-            from meshkit_chaos.report.gate_junit import decision_junit  # noqa: PLC0415  # start-up time
-
             click.echo(decision_junit(decision), nl=False)
         case _:
-            from meshkit_chaos.report.gate_text import decision_text  # noqa: PLC0415  # start-up time
-
             click.echo(decision_text(decision, colour=should_use_colour()), nl=False)
 
 
@@ -161,9 +157,6 @@ def backtest_command(policy: Path, history: str, last: str | None, form: str) ->
 
     Exits with code 0, or with code 2 if the history has nothing to replay.
     """
-    from meshkit_chaos.gate.backtest import run_backtest  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.text_escaping import one_line  # noqa: PLC0415  # start-up time
-
     rules = read_policy(policy, None)
     since = SystemClock().wall_ns() - parse_duration_option(last, option="--since").ns if last else None
     with open_history(history) as reader:
@@ -189,9 +182,6 @@ def self_test_command(policy: Path, form: str) -> int:
     Exits with code 0 if every bad result closed the gate, 1 if the gate stayed open for one, and 2 if the policy can never open
     the gate.
     """
-    from meshkit_chaos.gate.policy_selftest import run_self_test  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.text_escaping import one_line  # noqa: PLC0415  # start-up time
-
     test = run_self_test(read_policy(policy, None), now=SystemClock().wall_ns())
     if form == "json":
         click.echo(format_json(to_plain_data(test)))
@@ -222,10 +212,6 @@ def log_command(log: Path | None, verifying: bool, head: str, form: str) -> int:
 
     With --verify, the command exits with code 1 if any entry up to the head was altered.
     """
-    from meshkit_chaos.gate.audit_log import GateLog, verify_log  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.gate_wording import format_log_entry  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.text_escaping import one_line  # noqa: PLC0415  # start-up time
-
     if log is None:
         raise UsageError("no gate log was specified", hint="pass its path with --log")
     chain = verify_log(GateLog(log).read(), head=head)

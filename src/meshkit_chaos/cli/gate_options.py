@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
 import click
@@ -11,6 +12,7 @@ from meshkit_chaos.cli.options import parse_key_values
 from meshkit_chaos.cli.project_defaults import trust_ref
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.commit_name_resolution import pin_subject
 from meshkit_chaos.gate.release_check_workflow import file_sha256
 
 POLICY_REF = click.option(
@@ -54,3 +56,11 @@ def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
         else:
             raise UsageError(f"--digest {digest!r} is neither a file nor MEMBER=SHA256", hint="for example, --digest ./meshd")
     return Subject(pairs=parse_key_values(labels, option="--subject"), members=members, digests=tuple(files))
+
+
+def parse_pinned_subject(values: Sequence[str]) -> dict[str, str]:
+    """Parse the ``--subject`` labels (KEY=VALUE) that identify the build under test, for storage.
+
+    A git ref is replaced with its commit hash, because a ref can move.
+    """
+    return pin_subject(parse_key_values(values, option="--subject"), Path())

@@ -2,18 +2,28 @@
 
 from __future__ import annotations
 
-import importlib
 from pathlib import Path
 from typing import Any, Final
 
 import click
+import msgspec
 from msgspec import to_builtins
 
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.commit_labels import with_stored_commit
+from meshkit_chaos.cli.history_lease import lease_command
+from meshkit_chaos.cli.history_maintenance import (
+    invalidate_command,
+    prune_command,
+    rebuild_command,
+    repair_command,
+    verify_command,
+)
 from meshkit_chaos.cli.history_options import add_history_options
+from meshkit_chaos.cli.history_project import project_command
+from meshkit_chaos.cli.history_transfer import export_command, pull_command, push_command
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_key_values
-from meshkit_chaos.errors import ChaosError, UsageError
+from meshkit_chaos.errors import ChaosError, HistoryProblem, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.gate.stored_decisions import store_decision
@@ -38,32 +48,26 @@ from meshkit_chaos.report.history_text import (
 )
 from meshkit_chaos.text_formatting import format_count
 
-EXIT_PROBLEMS: Final = 2
+_MORE_COMMANDS: Final = (
+    export_command,
+    push_command,
+    pull_command,
+    prune_command,
+    rebuild_command,
+    repair_command,
+    verify_command,
+    invalidate_command,
+    lease_command,
+    project_command,
+)
 
 
-class _HistoryGroup(CommandGroup):
-    """The ``history`` command group, which imports the subcommands of other modules on demand."""
-
-    _more: Final = {
-        **dict.fromkeys(("export", "push", "pull"), "history_transfer"),
-        **dict.fromkeys(("prune", "rebuild", "repair", "verify", "invalidate"), "history_maintenance"),
-        "lease": "history_lease",
-        "project": "history_project",
-    }
-
-    def list_commands(self, ctx: click.Context) -> list[str]:
-        return [*super().list_commands(ctx), *self._more]
-
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Return the named subcommand, importing its module if necessary, or None if there is no such subcommand."""
-        if cmd_name not in self._more:
-            return super().get_command(ctx, cmd_name)
-        command = getattr(importlib.import_module(f"meshkit_chaos.cli.{self._more[cmd_name]}"), f"{cmd_name}_command")
-        assert isinstance(command, click.Command)
-        return command
-
-
-@click.group("history", cls=_HistoryGroup, epilog="Example: meshkit-chaos history import results && meshkit-chaos history list")
+@click.group(
+    "history",
+    cls=CommandGroup,
+    commands=_MORE_COMMANDS,
+    epilog="Example: meshkit-chaos history import results && meshkit-chaos history list",
+)
 def history_command() -> None:
     """Store the results of runs, inspect them, and synchronise them between machines."""
 
@@ -87,7 +91,7 @@ def import_command(outs: tuple[Path, ...], history: str, artifacts: str | None, 
         click.echo(format_json(to_builtins(imports)))
     else:
         click.echo(describe_imports(imports), nl=False)
-    return EXIT_PROBLEMS if any(imported.why for imported in imports) else 0
+    return HistoryProblem.exit_code if any(imported.why for imported in imports) else 0
 
 
 def _import(history: History, out: Path) -> Imported:
@@ -280,8 +284,6 @@ def _find_results(history: History, selector: str) -> tuple[PastScenario, ...]:
     Raises UsageError if nothing matches.
     """
     if "=" not in selector:
-        import msgspec  # noqa: PLC0415  # start-up time
-
         _, scenarios = _load_invocation(history, selector)
         scenarios = apply_current_ids(scenarios, current_ids(history.known()))
         matching_runs = [(one, run) for one in scenarios for run in one.runs if run.run == selector]

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.cli.history import EXIT_PROBLEMS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.cli.project_defaults import is_given
+from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.shared_history import find_shared_history
@@ -76,7 +76,7 @@ def _print_check_report(report: CheckReport, output_format: str) -> int:
         click.echo(
             f"{format_count(report.invocations, 'invocation')}, {format_count(report.marks, 'mark')}{records}: {summary}"
         )
-    return EXIT_PROBLEMS if report.problems else 0
+    return HistoryProblem.exit_code if report.problems else 0
 
 
 @click.command("repair", epilog="Example: meshkit-chaos history repair git:origin#chaos-history")

@@ -33,5 +33,4 @@ _Command = TypeVar("_Command", bound=Callable[..., object])
 
 
 def add_history_options(command: _Command) -> _Command:
-    """Add the ``--history`` and ``--artifacts`` options to a command."""
     return HISTORY(ARTIFACTS(command))

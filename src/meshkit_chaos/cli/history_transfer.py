@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from meshkit_chaos.cli.history import EXIT_PROBLEMS
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.cli.project_defaults import require_remote
-from meshkit_chaos.errors import UsageError
+from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.commit_name_resolution import with_full_hashes
 from meshkit_chaos.history.bundle_evaluation import no_documents
@@ -126,4 +125,4 @@ def export_command(folder: Path, names: tuple[str, ...], history: str, artifacts
         click.echo(format_json([str(folder / name) for name in chosen]))
     else:
         click.echo(f"{format_count(len(chosen), 'invocation')} exported to {folder}")
-    return EXIT_PROBLEMS if len(chosen) < len(names) else 0
+    return HistoryProblem.exit_code if len(chosen) < len(names) else 0

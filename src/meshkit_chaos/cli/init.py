@@ -5,10 +5,14 @@ from __future__ import annotations
 import importlib.resources
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
+from meshkit_chaos.authoring.from_compose import generator as compose_generator
+from meshkit_chaos.authoring.from_compose.draft import Draft
+from meshkit_chaos.authoring.from_kubernetes import cluster_reader
+from meshkit_chaos.authoring.from_kubernetes import generator as kubernetes_generator
 from meshkit_chaos.authoring.scenario_pack_lookup import Pack, find_pack, list_packs
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
@@ -18,9 +22,6 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.project.file_editor import EMPTY_PROJECT, set_keys
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import PUBLIC_HELPER_IMAGE
-
-if TYPE_CHECKING:
-    from meshkit_chaos.authoring.from_compose.draft import Draft
 
 _KUBERNETES_OBJECT: Final = re.compile(
     r"(?i)(sts|deploy|ds|rs|po|svc|(statefulset|deployment|daemonset|replicaset|pod|service)s?)(\.apps)?/[^/]+"
@@ -154,9 +155,7 @@ def _create_from_compose(
     compose_files: tuple[Path, ...], members: tuple[str, ...], pack: Pack | None, folder: Path, output_format: str
 ) -> int:
     """Write an environment and scenarios for a Compose project, print their paths and what was guessed, and return 0."""
-    from meshkit_chaos.authoring.from_compose import generator  # noqa: PLC0415  # start-up time
-
-    draft = generator.generate_files(compose_files, folder, pack=pack, members=members)
+    draft = compose_generator.generate_files(compose_files, folder, pack=pack, members=members)
     return _write_draft(draft, folder, output_format, "meshkit-chaos run --tag smoke")
 
 
@@ -170,27 +169,23 @@ def _create_from_cluster(
     sources: tuple[Path, ...], members: tuple[str, ...], pack: Pack | None, folder: Path, *, form: str, options: dict[str, str]
 ) -> int:
     """Write an environment and scenarios for Kubernetes workloads, print their paths and what was guessed, and return 0."""
-    from meshkit_chaos.authoring.from_kubernetes import cluster_reader, generator  # noqa: PLC0415  # start-up time
-
     if empty := [option for option, value in options.items() if not value.strip()]:
         raise UsageError(f"--{empty[0].replace('_', '-')} is empty", hint="give it a value, or omit it to use the default")
     snapshot = cluster_reader.read_cluster(
         [source.as_posix() for source in sources], namespace=options.get("namespace", ""), context=options.get("context", "")
     )
     image = options.get("helper_image", PUBLIC_HELPER_IMAGE)
-    draft = generator.generate_files(snapshot, pack=pack, members=members, helper_image=image)
-    return _write_draft(draft, folder, form, generator.first_command(draft))
+    draft = kubernetes_generator.generate_files(snapshot, pack=pack, members=members, helper_image=image)
+    return _write_draft(draft, folder, form, kubernetes_generator.first_command(draft))
 
 
 def _write_draft(draft: Draft, folder: Path, output_format: str, next_command: str) -> int:
-    from meshkit_chaos.authoring.from_compose import generator  # noqa: PLC0415  # start-up time
-
     written = _write_project(folder, draft.files)
     if output_format == "json":
-        click.echo(format_json({"files": written, **generator.guesses_as_json(draft)}))
+        click.echo(format_json({"files": written, **compose_generator.guesses_as_json(draft)}))
     else:
         click.echo("\n".join(written))
-        for line in generator.describe_guesses(draft):
+        for line in compose_generator.describe_guesses(draft):
             logger.info(line)
     _suggest_command(folder, next_command)
     return 0

@@ -78,7 +78,6 @@ def _judge_run(run_dir: Path, what_if_file: ScenarioFile | None, output_format: 
 
 
 def _format_verdict(verdict: Verdict) -> str:
-    """Format a run's verdict and findings as text."""
     what_if = " (what-if: evaluated with different thresholds)" if verdict.what_if else ""
     lines = [f"{verdict.scenario}: {verdict.verdict}{what_if}; {verdict.outcome}, environment {verdict.environment}"]
     for finding in verdict.findings:

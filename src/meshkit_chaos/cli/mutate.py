@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -15,12 +15,10 @@ from meshkit_chaos.input_files import load_scenarios_alone
 from meshkit_chaos.judge.objective_mutations import MUTATIONS, Mutant, evaluate_mutants
 from meshkit_chaos.logs import logger
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
+from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 from meshkit_chaos.text_formatting import format_count
-
-if TYPE_CHECKING:
-    from meshkit_chaos.run_journal.completed_run_data import Record
-    from meshkit_chaos.scenario.model import Scenario, ScenarioFile
 
 SURVIVED, NOTHING = 1, 2
 

@@ -3,23 +3,35 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
 from meshkit_chaos.cli.command_group import CommandGroup
+from meshkit_chaos.cli.commit_labels import with_stored_commit
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_key_values
 from meshkit_chaos.cli.project_defaults import require_build_environment
+from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.native_builds import BUILD_RESULT_FILE, build_binaries, read_build_report
+from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
+from meshkit_chaos.native_binaries.binary_requirement_verification import find_violations, host_platform, verify
+from meshkit_chaos.native_binaries.build_differences import compare
+from meshkit_chaos.report.binary_verification_reports import (
+    build_junit,
+    format_binary_differences,
+    format_build_report,
+    format_verification,
+)
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.scenario.environment_file_model import NativeRequirement
+from meshkit_chaos.slo import Ratio
 from meshkit_chaos.text_formatting import format_count
-
-if TYPE_CHECKING:
-    from meshkit_chaos.run_journal.executable_info import BinaryFacts
-    from meshkit_chaos.scenario.environment_file_model import NativeRequirement
 
 EXIT_REJECTED: Final = 1
 EXIT_NOTHING_COMPARED: Final = 2
@@ -53,9 +65,6 @@ def verify_command(
 
     Exits with code 0 if all files are accepted, 1 if one is not, and 4 if one cannot be read.
     """
-    from meshkit_chaos.native_binaries.binary_requirement_verification import find_violations, host_platform, verify  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.binary_verification_reports import format_verification  # noqa: PLC0415  # start-up time
-
     if digest is not None and len(paths) != 1:
         raise UsageError("--digest applies to a single file", hint="verify the files one by one")
     wanted = runtime or host_platform()
@@ -109,10 +118,6 @@ def build_command(
 
     Exits with code 0 if every binary meets the environment's requirements, and 1 otherwise.
     """
-    from meshkit_chaos.durable_files import write_durably  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.input_files import load_environment_file  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.binary_verification_reports import build_junit, format_build_report  # noqa: PLC0415  # start-up time
-
     described = load_environment_file(environment)
     report = build_binaries(described, names, out=out, variables=parse_key_values(given, option="--var"), allow_commands=allow)
     if junit is not None:
@@ -137,10 +142,6 @@ def compare_command(then: str, now: str, history: str, max_growth: str | None, f
 
     Exits with code 1 if a native binary was removed, is no longer native, or grew by more than --max-growth.
     """
-    from meshkit_chaos.native_binaries.build_differences import compare  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.binary_verification_reports import format_binary_differences  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.slo import Ratio  # noqa: PLC0415  # start-up time
-
     try:
         limit = Ratio.parse(max_growth).value if max_growth is not None else None
     except ValueError as error:
@@ -168,8 +169,6 @@ def _load_binary_facts(source: str, history: str) -> dict[str, BinaryFacts | Non
 
     ``source`` is a binary, a result of ``native build``, or a build label KEY=VALUE that selects a run in the history.
     """
-    from meshkit_chaos.native_binaries.binary_requirement_verification import verify  # noqa: PLC0415  # start-up time
-
     path = Path(source)
     if "=" in source and not path.exists():
         return _load_binaries_from_history(source, history)
@@ -184,10 +183,6 @@ def _load_binaries_from_history(subject: str, history: str) -> dict[str, BinaryF
 
     Runs that recorded no binaries are skipped. Raises UsageError if none recorded any.
     """
-    from meshkit_chaos.cli.commit_labels import with_stored_commit  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.data_model import ResultQuery  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.project_store_opener import open_history  # noqa: PLC0415  # start-up time
-
     with open_history(history) as reader:
         labels = with_stored_commit(reader, parse_key_values([subject], option="THEN and NOW"))
         results = reader.results(ResultQuery(subject=labels))

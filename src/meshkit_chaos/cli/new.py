@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 import click
 
@@ -12,13 +12,14 @@ from meshkit_chaos.authoring.scenario_file_appender import append_scenario, read
 from meshkit_chaos.cli.options import parse_duration_option
 from meshkit_chaos.cli.project_defaults import SCENARIO_FILE
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.input_files import SCENARIOS
+from meshkit_chaos.scenario import new_scenario_text
+from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.new_scenario_text import ObjectiveSketch, parse_objective
+from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.objective import OBJECTIVE_TYPES
-
-if TYPE_CHECKING:
-    from meshkit_chaos.scenario.model import Scenario
-    from meshkit_chaos.scenario.new_scenario_text import ObjectiveSketch
-    from meshkit_chaos.slo import Duration
+from meshkit_chaos.yaml_loading.yaml_insertion import keys_at
 
 T = TypeVar("T")
 _MIN_DEFAULT_HOLD: Final = "4s"
@@ -102,8 +103,6 @@ def new_command(
     one in which the scenario passes, and one for each objective in which that objective fails. Nothing is written if the
     scenario would fail `lint`.
     """
-    from meshkit_chaos.scenario import new_scenario_text  # noqa: PLC0415  # start-up time
-
     text, existing, described = read_scenario_file(file, environment)
     ids = [scenario.id for scenario in existing]
     target = _parse_option("--target", lambda: new_scenario_text.parse_target(targets))
@@ -137,9 +136,6 @@ def _choose_hold(kind: str, hold_option: str | None, objectives: Sequence[Object
     The default outlasts every time limit that counts from the injection. Otherwise reverting the fault could end the outage and
     cause a pass.
     """
-    from meshkit_chaos.faults import CATALOGUE  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.slo import Duration  # noqa: PLC0415  # start-up time
-
     if hold_option is None and CATALOGUE[kind].momentary:
         return None
     if hold_option is not None:
@@ -154,9 +150,6 @@ def _choose_hold(kind: str, hold_option: str | None, objectives: Sequence[Object
 
 def _parse_objectives(slos: Sequence[str], existing: Sequence[Scenario], file_text: str) -> tuple[ObjectiveSketch, ...]:
     """Parse the ``--slo`` options, which may refer to indicators of the scenario file or of an earlier ``--slo``."""
-    from meshkit_chaos.scenario.new_scenario_text import parse_objective  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.yaml_loading.yaml_insertion import keys_at  # noqa: PLC0415  # start-up time
-
     used = {indicator.name: indicator for scenario in existing for indicator in scenario.indicators}
     known = {name: (used[name].query, used[name].band) if name in used else None for name in keys_at(file_text, "indicators")}
     objectives = []

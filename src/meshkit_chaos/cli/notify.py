@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+import dataclasses
 import getpass
-import importlib
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
@@ -13,44 +13,43 @@ from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.history_options import add_history_options
+from meshkit_chaos.cli.notify_init import init_command
+from meshkit_chaos.cli.notify_listen import listen_command
 from meshkit_chaos.cli.notify_options import ROUTES_OPTION, format_next_attempt, serialize_outbox_entry
+from meshkit_chaos.cli.notify_preview import preview_command
+from meshkit_chaos.cli.notify_send import flush_command, send_command, test_command, watch_command
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import load_sibling_labels, read_document
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.operations import EXIT_UNDELIVERED
+from meshkit_chaos.notify.outbox import Outbox, OutboxRow, Resolution
 from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
+from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.project.lookup import current_project
+from meshkit_chaos.report.history_text import align_columns, format_utc_minute
 from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems
 
-if TYPE_CHECKING:
-    from meshkit_chaos.notify.outbox import OutboxRow, Resolution
-
-
-class _NotifyGroup(CommandGroup):
-    """The ``notify`` command group, which imports the subcommands of other modules on demand."""
-
-    _more: Final = {
-        **dict.fromkeys(("send", "flush", "watch", "test"), "notify_send"),
-        "preview": "notify_preview",
-        "listen": "notify_listen",
-        "init": "notify_init",
-    }
-
-    def list_commands(self, ctx: click.Context) -> list[str]:
-        return [*self._more, *super().list_commands(ctx)]
-
-    def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        """Return the named subcommand, importing its module if necessary, or None if there is no such subcommand."""
-        if cmd_name not in self._more:
-            return super().get_command(ctx, cmd_name)
-        command = getattr(importlib.import_module(f"meshkit_chaos.cli.{self._more[cmd_name]}"), f"{cmd_name}_command")
-        assert isinstance(command, click.Command)
-        return command
+_MORE_COMMANDS: Final = (
+    send_command,
+    flush_command,
+    watch_command,
+    test_command,
+    preview_command,
+    listen_command,
+    init_command,
+)
 
 
-@click.group("notify", cls=_NotifyGroup, epilog="Example: meshkit-chaos notify send results --routes chaos-notify.yaml")
+@click.group(
+    "notify",
+    cls=CommandGroup,
+    commands=_MORE_COMMANDS,
+    epilog="Example: meshkit-chaos notify send results --routes chaos-notify.yaml",
+)
 def notify_command() -> None:
     """Send notifications and open tickets, as configured in the routes file. Each message is sent once, and undelivered
     messages are kept for a retry.
@@ -66,8 +65,6 @@ def status_command(history: str, artifacts: str | None, every: bool, form: str) 
 
     Exits with code 2 if a message that was due has not been delivered.
     """
-    from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
-
     with open_history(history, artifacts=artifacts) as opened:
         outbox = Outbox(opened.database)
         now, entries = outbox.current_time(), outbox.entries()
@@ -85,8 +82,6 @@ def status_command(history: str, artifacts: str | None, every: bool, form: str) 
 
 def _format_outbox_table(entries: list[OutboxRow], now: int) -> list[str]:
     """Return the lines of a table of outbox messages and their delivery states."""
-    from meshkit_chaos.report.history_text import align_columns, format_utc_minute  # noqa: PLC0415  # start-up time
-
     rows = [
         (
             format_utc_minute(one.delivery.action.at),
@@ -125,8 +120,6 @@ def resolve_command(
     """Mark the notification KEY as sent, send it again, or drop it. Use this if its delivery is uncertain, has failed or is
     still pending.
     """
-    from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
-
     if how is None:
         raise UsageError("specify how to resolve the message", hint="add --sent, --again or --drop")
     if reference and how != "sent":
@@ -155,15 +148,9 @@ def lint_command(routes: Path, form: str) -> int:
     """Check the routes file for errors in channels and owners, and for events that no route would deliver. The command makes no
     network requests and reads no secrets.
     """
-    from meshkit_chaos.json_codec import to_plain_data  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems  # noqa: PLC0415  # start-up time
-
     data = read_document(routes)
     loaded = load_routing(data, path=str(routes), labels=load_sibling_labels(routes), project=current_project().name)
     if form == "json":
-        import dataclasses  # noqa: PLC0415  # start-up time
-
         click.echo(format_json(to_plain_data([dataclasses.asdict(problem) for problem in loaded.problems])))
     elif form == "github":
         print_ci_commands(github_annotations(loaded.problems))

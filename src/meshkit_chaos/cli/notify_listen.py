@@ -5,19 +5,20 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
+import msgspec
 
 from meshkit_chaos.cli.notify_options import ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.logs import logger
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.notify.channels.webhook.sender import Document, Webhook
 from meshkit_chaos.notify.routes_file import read_routes
-
-if TYPE_CHECKING:
-    from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.notify.signing import HEADER, verified
+from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
 
 
 @click.command("listen", epilog="Example: meshkit-chaos notify listen own --address address.txt")
@@ -31,8 +32,6 @@ def listen_command(channel: str, routes: Path, address: Path | None, count: int 
 
     The receiver listens on a free loopback port. It rejects and reports messages with an invalid signature.
     """
-    from meshkit_chaos.notify.channels.webhook.sender import Webhook  # noqa: PLC0415  # start-up time
-
     routes_file = read_routes(routes)
     found = next((one for one in routes_file.routing.channels if one.id == channel), None)
     if not isinstance(found, Webhook):
@@ -70,17 +69,12 @@ class _WebhookReceiver:
 
     async def serve(self, on_listening: Callable[[str], None]) -> None:
         """Listen on loopback, pass the URL to ``on_listening``, and return once the requested number of messages arrived."""
-        from meshkit_chaos.metric_collection.loopback_http_server import serve_on_loopback  # noqa: PLC0415  # start-up time
-
         async with serve_on_loopback(self) as url:
             on_listening(url)
             await self._done.wait()
 
     async def __call__(self, request: Request) -> HttpResponse:
         """Handle a webhook request: reject it with 401 unless it is a correctly signed POST, and print a new message."""
-        from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.notify.signing import HEADER, verified  # noqa: PLC0415  # start-up time
-
         header = request.headers.get(HEADER.lower(), "")
         if request.method != "POST" or not verified(self._secret, request.body, header, now_s=SystemClock().wall_ns() // 10**9):
             logger.warning(
@@ -97,11 +91,6 @@ class _WebhookReceiver:
 
     def _format_message(self, body: bytes) -> str:
         """Format a webhook body for printing, as the raw JSON or as a one-line summary."""
-        import msgspec  # noqa: PLC0415  # start-up time
-
-        from meshkit_chaos.notify.channels.webhook.sender import Document  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.report.text_escaping import escape_unprintable, one_line  # noqa: PLC0415  # start-up time
-
         if self._output_format == "json":
             return body.decode("utf-8")
         document = msgspec.json.decode(body, type=Document)

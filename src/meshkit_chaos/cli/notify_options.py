@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -12,10 +12,8 @@ from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.input_files import OVERRIDES, ROUTES
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.notify.operations import DEFAULT_LEASE, DEFAULT_WAIT
+from meshkit_chaos.notify.outbox import OutboxRow
 from meshkit_chaos.project.lookup import existing_overrides
-
-if TYPE_CHECKING:
-    from meshkit_chaos.notify.outbox import OutboxRow
 
 DECISION = click.option(
     "--decision",

@@ -10,7 +10,7 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -18,25 +18,29 @@ from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.notify_options import DECISION, OVERRIDES_OPTION, ROUTES_OPTION
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError
+from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_override_decisions
+from meshkit_chaos.history.bundle_evaluation import EvaluatedBundle, evaluate_evidence
 from meshkit_chaos.history.current_project import detect_project
+from meshkit_chaos.history.damaged_results import collect_results
 from meshkit_chaos.history.project_registry import UnknownProject
 from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
+from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
+from meshkit_chaos.notify.project_jobs_loader import load_project_jobs
+from meshkit_chaos.notify.result_import_and_enqueue import preview_notifications
+from meshkit_chaos.notify.route_explanations import ExplainedEvent, explain_routing
 from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
+from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.notify.sender_protocol import RequestPreview, Sender
 from meshkit_chaos.notify.sender_result_checks import call_channel
 from meshkit_chaos.notify.trigger_event_builders import build_gate_triggers, build_results_trigger, resolve_invocation
+from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.text_formatting import format_count
-
-if TYPE_CHECKING:
-    from meshkit_chaos.history.bundle_evaluation import EvaluatedBundle
-    from meshkit_chaos.history.result_import_and_storage import History
-    from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
-    from meshkit_chaos.notify.route_explanations import ExplainedEvent
-    from meshkit_chaos.notify.routing_config_model import Routing
-    from meshkit_chaos.notify.sender_protocol import RequestPreview, Sender
-    from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 
 
 @click.command("preview", epilog="Example: meshkit-chaos notify preview results --routes chaos-notify.yaml")
@@ -69,8 +73,6 @@ def preview_command(
     made, used = [read_decision_file(file, project) for file in decisions], read_override_decisions(decisions, project)
     later = build_gate_triggers(routes_file.routing, made, overrides, override_decisions=used)
     with _open_history_or_empty(history, artifacts, routes_file) as opened:
-        from meshkit_chaos.notify.result_import_and_enqueue import preview_notifications  # noqa: PLC0415  # start-up time
-
         folders = [_evaluate_results_directory(Path(one)) for one in results if Path(one).is_dir()]
         known = [resolve_invocation(opened, one) for one in results if not Path(one).is_dir()]
         decided, threads = preview_notifications(
@@ -114,10 +116,6 @@ def _explain_routing(
 
     ``results`` come from results directories, and ``invocation_ids`` select results that are stored in the history.
     """
-    from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.project_jobs_loader import load_project_jobs  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.route_explanations import explain_routing  # noqa: PLC0415  # start-up time
-
     stored = [invocation for name in invocation_ids if (invocation := history.invocation(name)) is not None]
     invocations = [*((one.invocation, one.scenarios) for one in results), *stored]
     is_ancestor = build_ancestry_check(Path())
@@ -136,8 +134,6 @@ def _explain_routing(
 
 def _format_explanation(explanation: ExplainedEvent) -> list[str]:
     """Return the lines that show an event, and whether and why each notification route matches it."""
-    from meshkit_chaos.report.text_escaping import escape_unprintable  # noqa: PLC0415  # start-up time
-
     note = f" (quiet: {explanation.quiet})" if explanation.quiet else " (no route matches)" if explanation.is_unrouted else ""
     head = f"{explanation.occasion}: {explanation.what}{note}"
     routes = [f"  {'matches' if one.taken else 'no match'}  {one.route}: {one.why}" for one in explanation.matches]
@@ -149,9 +145,6 @@ def _evaluate_results_directory(out: Path) -> EvaluatedBundle:
 
     Raises JournalDamaged if the directory has no invocation.
     """
-    from meshkit_chaos.history.bundle_evaluation import evaluate_evidence  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.damaged_results import collect_results  # noqa: PLC0415  # start-up time
-
     return evaluate_evidence(collect_results(out), out=out)
 
 
@@ -186,8 +179,6 @@ def _render_messages(
 
 
 def _with_placeholder_secrets(routes_file: RoutesFile) -> RoutesFile:
-    """Return a copy of the routes file in which every secret resolves to a placeholder."""
-    from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
 
     class PlaceholderSecrets(SourceSecrets):
         """A secret source that returns a placeholder, because a preview shows no secrets and so needs none."""
@@ -218,8 +209,6 @@ def _serialize_preview(action: NotifyAction, rendered: RequestPreview | None, pr
 
 def _format_preview(action: NotifyAction, rendered: RequestPreview | None, problem: str) -> list[str]:
     """Return the lines that preview one message: its channel, reason, size and body, or why it cannot be rendered."""
-    from meshkit_chaos.report.text_escaping import escape_unprintable, one_line  # noqa: PLC0415  # start-up time
-
     head = [
         f"{action.channel}: {action.occasion}: {one_line(action.message.title)}",
         f"  why   {one_line(action.reason)}",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import click
 
@@ -13,8 +13,9 @@ from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.cli.project_defaults import POLICY_FILE
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import POLICY
+from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.notify.delivery_types import Delivered, MaybeDelivered, Rejected, RetryLater
+from meshkit_chaos.notify.delivery_types import Delivered, MaybeDelivered, Rejected, RetryLater, SendOutcome
 from meshkit_chaos.notify.operations import (
     EXIT_UNDELIVERED,
     Flushed,
@@ -27,10 +28,7 @@ from meshkit_chaos.notify.pending_message_delivery import (
     build_test_action,
 )
 from meshkit_chaos.notify.routes_file import open_channel, read_routes
-
-if TYPE_CHECKING:
-    from meshkit_chaos.notify.delivery_types import SendOutcome
-
+from meshkit_chaos.notify.sender_result_checks import call_channel
 
 _OUTCOMES: Final = {Delivered: "delivered", RetryLater: "again", MaybeDelivered: "unsure", Rejected: "refused"}
 """The values of ``outcome`` in the JSON output of ``notify test``."""
@@ -133,10 +131,6 @@ def test_command(channel: str, routes: Path, form: str) -> int:
     """Send one test message to CHANNEL, and print the channel's response. In an issue tracker, this opens a ticket that you
     should close afterwards.
     """
-    from meshkit_chaos.json_codec import to_plain_data  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.delivery_types import Delivered  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.sender_result_checks import call_channel  # noqa: PLC0415  # start-up time
-
     routes_file = read_routes(routes)
     names = [one.id for one in routes_file.routing.channels]
     if channel not in names:
@@ -155,9 +149,6 @@ def test_command(channel: str, routes: Path, form: str) -> int:
 
 
 def _describe_outcome(channel: str, outcome: SendOutcome) -> str:
-    """Describe, for the user, the outcome of sending a test message to a channel."""
-    from meshkit_chaos.notify.delivery_types import Delivered, MaybeDelivered, Rejected, RetryLater  # noqa: PLC0415  # start-up time
-
     match outcome:
         case Delivered(receipt=receipt):
             where = f": {receipt.url or receipt.reference}" if receipt.url or receipt.reference else ""

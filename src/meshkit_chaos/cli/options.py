@@ -14,6 +14,7 @@ from typing import Any
 
 import click
 
+from meshkit_chaos.ci.job_variables import changed_variables
 from meshkit_chaos.cli.ci_log_command_escaping import escape_ci_commands_in_json
 from meshkit_chaos.cli.project_defaults import SCENARIO_FILE, fallback_environment, from_project
 from meshkit_chaos.errors import UsageError
@@ -77,8 +78,6 @@ def _export_context(context: click.Context, parameter: click.Parameter, name: st
         return
     if not name.strip():
         raise click.BadParameter("expected the name of a kubeconfig context", context, parameter)
-    from meshkit_chaos.ci.job_variables import changed_variables  # noqa: PLC0415  # start-up time
-
     context.find_root().with_resource(changed_variables({_CONTEXT_VARIABLE: name}))
 
 
@@ -134,19 +133,6 @@ def parse_key_values(values: Sequence[str], *, option: str) -> dict[str, str]:
             raise UsageError(f"{option} {key} is given twice, with different values")
         parsed[key] = text
     return parsed
-
-
-def parse_pinned_subject(values: Sequence[str]) -> dict[str, str]:
-    """Parse the ``--subject`` labels (KEY=VALUE) that identify the build under test, for storage.
-
-    A git ref is replaced with its commit hash, because a ref can move.
-    """
-    labels = parse_key_values(values, option="--subject")
-    if labels.keys().isdisjoint(("commit", "branch")):
-        return labels
-    from meshkit_chaos.gate.commit_name_resolution import pin_subject  # noqa: PLC0415  # start-up time
-
-    return pin_subject(labels, Path())
 
 
 def format_json(value: Any) -> str:

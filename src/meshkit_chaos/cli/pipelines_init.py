@@ -25,6 +25,7 @@ from meshkit_chaos.pipelines.setup.existing_files import (
 )
 from meshkit_chaos.pipelines.setup.project_options import PROJECT_OPTIONS, updated_project_text
 from meshkit_chaos.pipelines.setup.repository_settings import build_settings
+from meshkit_chaos.pipelines.setup.setup_notes import list_setup_notes
 from meshkit_chaos.project.lookup import parse_project
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings
 
@@ -194,8 +195,6 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **options:
     If a pipeline already exists and you do not pass --force, the command shows the difference, writes nothing and exits with
     code 4. The file for your own setup steps, chaos-prepare, is never overwritten.
     """
-    from meshkit_chaos.pipelines.setup.setup_notes import list_setup_notes  # noqa: PLC0415  # start-up time
-
     ci = PLATFORMS[platform]
     _reject_unsupported_options(ci)
     _require_repository_root(folder)

@@ -9,14 +9,21 @@ from typing import Final
 
 import click
 
+from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.cli.options import CONTEXT, ENVIRONMENT, FILE, FORMAT, SEED, TAGS, format_json
+from meshkit_chaos.environments.kinds.driver import DeploymentReview, load_driver
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.dry_run_input_loader import load_for_plan
+from meshkit_chaos.execution.tested_files_preview import format_preview, preview_tested_files
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
+from meshkit_chaos.metric_collection.host_member_capacity_estimate import detect_capacity
+from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.plan.cordon_permission import CORDON_RISK, find_cordoning_scenarios
+from meshkit_chaos.plan.data_destruction import reject_data_destruction
 from meshkit_chaos.plan.upgrade_steps import UPGRADE_RISK, has_upgrade, require_upgrade_permission
 from meshkit_chaos.plan.write_permission import find_writers
+from meshkit_chaos.report.plan_timeline import format_timeline
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.scenario.model import Scenario
@@ -45,13 +52,6 @@ def plan_command(
 
     Exits with code 2 if a scenario cannot run.
     """
-    from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.kinds.driver import DeploymentReview, load_driver  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.execution.tested_files_preview import format_preview, preview_tested_files  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.plan import capabilities_of, make_plan  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.plan.data_destruction import reject_data_destruction  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.plan_timeline import format_timeline  # noqa: PLC0415  # start-up time
-
     scenarios, described = load_for_plan(file, environment, selection_filter(selection, tags))
     chosen = select_scenarios(scenarios.scenarios, patterns=selection, tags=tags)
     driver = load_driver(described)
@@ -117,8 +117,6 @@ def _name_scenarios(reasons: dict[str, tuple[str, ...]]) -> list[str]:
 
 def _describe_machine_capacity(member_count: int) -> str:
     """Describe how many members this machine can probably handle, with a warning if ``member_count`` exceeds that."""
-    from meshkit_chaos.metric_collection.host_member_capacity_estimate import detect_capacity  # noqa: PLC0415  # start-up time
-
     capacity = detect_capacity()
     warning = (
         f"; with {member_count} members, delays of this machine may be mistaken for failures of your system"

@@ -21,7 +21,6 @@ def from_project(choose: Callable[[ProjectSettings], object], *, needs_file: boo
     """Return a callback that replaces a parameter's built-in default with the project's value, if that is not empty."""
 
     def fill_in(context: click.Context, parameter: click.Parameter, value: Any) -> Any:
-        """Return the value for the parameter."""
         if is_given(context, parameter.name or "") or context.resilient_parsing:
             return value
         project = project_or_defaults() if context.command.name == "recover" else current_project()

@@ -11,6 +11,7 @@ from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.yaml_loading.lint_rule_catalogue import RULES
 from meshkit_chaos.yaml_loading.lint_rule_type import Rule
+from meshkit_chaos.yaml_loading.name_suggestions import close_names
 
 _WIDTH = 100
 
@@ -34,8 +35,6 @@ def rule_command(wanted: str | None, form: str) -> int:
 
 def _find_rule(id_or_name: str) -> Rule:
     """Return the lint rule with this id or name. Raises UsageError, with a suggestion, if there is none."""
-    from meshkit_chaos.yaml_loading.name_suggestions import close_names  # noqa: PLC0415  # only needed for an unknown rule
-
     by_name = {rule.name: rule for rule in RULES.values()}
     found = RULES.get(id_or_name.upper()) or by_name.get(id_or_name.lower())
     if found is not None:

@@ -7,6 +7,7 @@ from pathlib import Path
 import click
 
 from meshkit_chaos.campaign.shards import Shard
+from meshkit_chaos.cli.gate_options import parse_pinned_subject
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
@@ -25,7 +26,6 @@ from meshkit_chaos.cli.options import (
     parse_duration_option,
     parse_key_values,
     parse_nonnegative_duration,
-    parse_pinned_subject,
 )
 from meshkit_chaos.cli.project_defaults import trust_ref
 from meshkit_chaos.cli.verdict_output import print_verdict

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
+from meshkit_chaos.campaign.failure_rate_statistics import confidence_interval, describe_failure_rate
+from meshkit_chaos.campaign.scenario_shrinker import ShrinkOutcome
+from meshkit_chaos.campaign.shrink_attempt_runner import ShrinkAttempts
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
@@ -30,13 +32,10 @@ from meshkit_chaos.execution.scenario_shrink_runner import (
     shrink_run,
 )
 from meshkit_chaos.logs import logger
+from meshkit_chaos.plan import Plan
 from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run.signals import latch_signals
-
-if TYPE_CHECKING:
-    from meshkit_chaos.campaign.scenario_shrinker import ShrinkOutcome
-    from meshkit_chaos.campaign.shrink_attempt_runner import ShrinkAttempts
-    from meshkit_chaos.plan import Plan
+from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 
 REDUCED_SCENARIO_FILE = "smallest.yaml"
 FOUND, NOT_SURE, DIRTY = 0, 2, 3
@@ -143,9 +142,6 @@ def _report_result(
 
     If the failure could not be reproduced, only a warning is logged.
     """
-    from meshkit_chaos.campaign.failure_rate_statistics import confidence_interval  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
-
     if result.stopped:
         logger.warning(f"the search stopped early: {result.stopped}")
     low, high = confidence_interval(result.failures, result.runs)
@@ -196,8 +192,6 @@ def _format_moment_option(plan: Plan) -> str:
 
 def _build_header_comments(result: ShrinkOutcome, failed: FailedRun) -> list[str]:
     """Return the comment lines that head the reduced scenario file: its failure rate, seed and simplifications."""
-    from meshkit_chaos.campaign.failure_rate_statistics import describe_failure_rate  # noqa: PLC0415  # start-up time
-
     return [
         f"The smallest version of {failed.scenario.id} found that still misses {failed.objective}.",
         f"{describe_failure_rate(result.failures, result.runs)}; this counts only the confirmation runs.",

@@ -11,6 +11,7 @@ from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.scenario_test_runner import load_test_file, run_test_file
 from meshkit_chaos.project.lookup import current_project
+from meshkit_chaos.report.scenario_test_output_formats import format_test_results, results_to_json, results_to_junit
 
 EXIT_TEST_FAILED: Final = 1
 
@@ -34,8 +35,6 @@ def test_command(files: tuple[Path, ...], strict: bool, junit: Path | None, form
 
     Exits with code 0 if every test has the expected result, 1 if one does not, and 4 if a file is invalid.
     """
-    from meshkit_chaos.report.scenario_test_output_formats import format_test_results, results_to_json, results_to_junit  # noqa: PLC0415  # start-up time
-
     loaded = [load_test_file(file) for file in files or current_project().test_files]
     rehearsals = tuple(run_test_file(document, strict=strict) for document in loaded)
     if junit is not None:

@@ -38,6 +38,7 @@ from meshkit_chaos.errors import (
 )
 from meshkit_chaos.execution.busy_retry import retry_while_busy
 from meshkit_chaos.execution.environment_ids import choose_environment_id, find_namesakes, identify_system, registered_system
+from meshkit_chaos.execution.environment_lease_holder import hold_lease
 from meshkit_chaos.execution.persistent_environment_runs import attach_environment
 from meshkit_chaos.execution.recorded_credentials import restore_environment
 from meshkit_chaos.execution.run_request import Locking
@@ -184,8 +185,6 @@ def _recover_under_lease(
     run on another machine. Afterwards, each lease records the observed state of the environment, because the next holder relies
     on it.
     """
-    from meshkit_chaos.execution.environment_lease_holder import hold_lease  # noqa: PLC0415  # the database is slow to import
-
     required = options.description.lease if options.description is not None else ""
     try:
         with ExitStack() as stack:

@@ -36,7 +36,6 @@ class DeploymentOrigin(Struct, frozen=True, kw_only=True):
 
 
 def save_origin(folder: Path, description: EnvironmentDescription, built: Path | None) -> None:
-    """Record an environment's origin in its state directory."""
     origin = DeploymentOrigin(built=read_build_report(built).commit if built is not None else "")
     if (checkout := Checkout.containing(Path(description.path))) and (head := checkout.resolve("HEAD")):
         files = FilesOfCommit(checkout, head, description, (), "")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.state_directory import load_state
 from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import ScenarioFile, ScenarioFilter
@@ -17,8 +18,6 @@ def load_for_plan(
 
     ``environment`` is a file or the id of a running environment.
     """
-    from meshkit_chaos.environments.state_directory import load_state  # noqa: PLC0415  # start-up time
-
     if environment is not None and not Path(environment).exists() and environment in list_environment_ids():
         state = load_state(environment_folder(environment))
         if state is not None:

@@ -39,6 +39,7 @@ from meshkit_chaos.environments.shared_template_variables import platform_name, 
 from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.execution.last_release import with_last_release
 from meshkit_chaos.execution.prometheus_grafana_setup import build_grafana_annotator, build_metrics_connection
 from meshkit_chaos.execution.report_file_writer import preload_report_template
 from meshkit_chaos.logs import add_redactor
@@ -233,8 +234,6 @@ class TargetSetupFields(TypedDict):
 
 
 def _find_last_release(description: EnvironmentDescription) -> EnvironmentDescription:
-    from meshkit_chaos.execution.last_release import with_last_release  # noqa: PLC0415  # start-up time
-
     return with_last_release(description)
 
 

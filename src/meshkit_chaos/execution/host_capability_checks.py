@@ -13,6 +13,7 @@ from typing import Final
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
 from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
+from meshkit_chaos.environments.kinds.process.run_as_user_lookup import user_switch_unavailable_reason
 from meshkit_chaos.environments.persistent_registry import list_environment_ids, state_root
 from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import is_held, load_open_run, load_owned_state, load_quarantine
@@ -21,6 +22,7 @@ from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
 from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.metric_collection.host_member_capacity_estimate import detect_capacity
+from meshkit_chaos.network.host_support import require_network_support
 from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 
@@ -49,7 +51,6 @@ def check_machine() -> list[CheckResult]:
 
 
 def _check_python_version() -> Iterator[CheckResult]:
-    """Check that Python is version 3.11 or later."""
     yield "Python", sys.version_info >= (3, 11), f"{platform.python_version()} ({sys.platform}, {platform.machine()})"
 
 
@@ -95,8 +96,6 @@ def _check_etcd_lab() -> Iterator[CheckResult]:
 
 def _check_network_faults() -> Iterator[CheckResult]:
     """Report whether network faults are supported. This never fails: only environments with ``network:`` need them."""
-    from meshkit_chaos.network.host_support import require_network_support  # noqa: PLC0415  # start-up time
-
     try:
         ready = require_network_support(NetworkSettings())
     except CannotRun as error:
@@ -108,8 +107,6 @@ def _check_network_faults() -> Iterator[CheckResult]:
 
 def _check_user_switching() -> Iterator[CheckResult]:
     """Report whether members can run as other users. This never fails: only environments with ``user:`` need it."""
-    from meshkit_chaos.environments.kinds.process.run_as_user_lookup import user_switch_unavailable_reason  # noqa: PLC0415  # start-up time
-
     obstacle = user_switch_unavailable_reason()
     yield (
         "members as other users",

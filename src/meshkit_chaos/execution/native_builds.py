@@ -10,13 +10,20 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.durable_files import write_durably
+from meshkit_chaos.environments.command_allowlist import CommandUse, reject_commands
+from meshkit_chaos.environments.secret_resolution import Secrets
+from meshkit_chaos.environments.shared_template_variables import merged_vars
+from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import BUILD_FAILED, CannotRun, UsageError
 from meshkit_chaos.exit_status import note_stop_signal
 from meshkit_chaos.git import git_output
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
-from meshkit_chaos.native_binaries.build_report import BuildReport
+from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
+from meshkit_chaos.native_binaries.build import BuildContext, build
+from meshkit_chaos.native_binaries.build_report import BuildReport, read_report
 from meshkit_chaos.redaction.settings import unmask
 from meshkit_chaos.scenario.binary_references import programs_in_binary
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
@@ -60,8 +67,6 @@ def _require_build_permission(
     description: EnvironmentDescription, binaries: tuple[BinaryDescription, ...], *, allow_commands: bool
 ) -> None:
     """Raise CannotRun if any of the binaries has a build command and commands are not allowed."""
-    from meshkit_chaos.environments.command_allowlist import CommandUse, reject_commands  # noqa: PLC0415  # start-up time
-
     if not allow_commands:
         uses = [CommandUse(f"environment {description.name}, build of {one.name}", one.build) for one in binaries if one.build]
         reject_commands(uses)
@@ -71,14 +76,6 @@ def _run_builds(
     description: EnvironmentDescription, binaries: tuple[BinaryDescription, ...], out: Path, variables: dict[str, str]
 ) -> BuildReport:
     """Build the binaries one after another and return the report. A signal kills the current build and raises CannotRun."""
-    from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.secret_resolution import Secrets  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.shared_template_variables import merged_vars  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.environments.template_substitution import render  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native_binaries.build import BuildContext, build  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.native_binaries.build_report import BuildReport  # noqa: PLC0415  # start-up time
-
     values = {f"var.{name}": text for name, text in merged_vars(description, variables).items()}
     redactor = Secrets.from_description(description).redactor
     context = BuildContext(
@@ -111,8 +108,6 @@ def _run_builds(
 
 def read_build_report(path: Path) -> BuildReport:
     """Read the report of ``native build`` from its file or its directory. Raises UsageError if it cannot be read."""
-    from meshkit_chaos.native_binaries.build_report import read_report  # noqa: PLC0415  # start-up time
-
     report_file = path / BUILD_RESULT_FILE if path.is_dir() else path
     try:
         with report_file.open("rb") as file:

@@ -68,7 +68,6 @@ def build_grafana_annotator(description: EnvironmentDescription, environment: En
         return None
 
     def connect() -> AbstractAsyncContextManager[ServerSession]:
-        """Open an HTTP session with the environment's Grafana server."""
         connection = build_metrics_connection(
             description, environment, clock
         )  # its variables are only known once members exist

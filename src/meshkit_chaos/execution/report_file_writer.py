@@ -17,6 +17,7 @@ from meshkit_chaos.exit_status import defer_internal_error
 from meshkit_chaos.logs import logger
 from meshkit_chaos.redaction.redactor import NO_SECRETS, DeclaredSecrets
 from meshkit_chaos.report.console import format_verdict_table
+from meshkit_chaos.report.html_report import load_report_template, render_html_report
 from meshkit_chaos.report.junit import junit_xml
 from meshkit_chaos.report.markdown_summary import render_summary
 from meshkit_chaos.report.report_data import InvocationReport, RunReport, build_run_report, run_durations
@@ -28,7 +29,6 @@ def build_report_renderers(results: Results, *, recover_command: str) -> dict[st
 
     @functools.cache
     def build_run_reports() -> tuple[RunReport, ...]:
-        """Return the report data of every run that has a record."""
         pairs = zip(results.records, results.verdict.runs, strict=True)
         return tuple(build_run_report(record, verdict) for record, verdict in pairs if record is not None)
 
@@ -42,27 +42,19 @@ def build_report_renderers(results: Results, *, recover_command: str) -> dict[st
             recover=recover_command,
         )
 
-    def render_html() -> bytes:
-        """Render the content of report.html."""
-        from meshkit_chaos.report.html_report import render_html_report  # noqa: PLC0415  # see `preload_report_template`
-
-        return render_html_report(build_invocation_report()).encode()
-
     return {
         "verdict.json": lambda: encode_verdict(results.verdict),
         "junit.xml": lambda: junit_xml(results.verdict, durations=run_durations(build_run_reports())),
         "summary.md": lambda: render_summary(
             results.verdict, file=results.started.file, env_option=results.started.env_option, recover=recover_command
         ).encode(),
-        "report.html": render_html,
+        "report.html": lambda: render_html_report(build_invocation_report()).encode(),
     }
 
 
 def preload_report_template() -> None:
     """Load and compile the HTML report's template early, while a run is waiting for its watchdog anyway."""
     with contextlib.suppress(Exception):  # must not block the run; writing the report raises it again
-        from meshkit_chaos.report.html_report import load_report_template  # noqa: PLC0415  # start-up time
-
         load_report_template()
 
 

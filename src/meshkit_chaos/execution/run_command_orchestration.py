@@ -18,6 +18,7 @@ from meshkit_chaos.campaign.scenario_loop import Campaign, Provenance, run_campa
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, EnvironmentDirty, JournalUnwritable, UsageError
+from meshkit_chaos.execution.crashed_run_cleanup import needs_recovery
 from meshkit_chaos.execution.environment_per_run import (
     RunTarget,
     compute_environment_class,
@@ -199,8 +200,6 @@ def choose_results_directory(out: Path | None, *, parent: Path = DEFAULT_RESULTS
         raise UsageError(f"{folder} is not a directory", hint="choose a new or empty directory with --out")
     if not folder.exists() or not any(folder.iterdir()):
         return folder
-    from meshkit_chaos.execution.crashed_run_cleanup import needs_recovery  # noqa: PLC0415  # only needed for a non-empty directory
-
     if needs_recovery(folder):
         raise EnvironmentDirty(f"a run in {folder} crashed and was never rolled back", hint=f"meshkit-chaos recover {folder}")
     raise UsageError(

@@ -32,8 +32,6 @@ def _get_terminal() -> Console | None:
         or logger.propagate
     ):
         return None
-    from rich.console import Console  # noqa: PLC0415  # rich is only needed on a terminal
-
     return Console(stderr=True)
 
 
@@ -75,7 +73,6 @@ class ProgressReporter:
             self._echo("" if max_runs == 1 else f"\nrun {number} of up to {max_runs + self._retries}")
 
     def on_verdict(self, verdict: Verdict) -> None:
-        """Print the verdict of a finished run."""
         self._echo(f"          → {verdict.verdict}" + (", without its faults" if verdict.control else ""))
 
     def on_rejected(self, scenario: Scenario, reason: str) -> None:

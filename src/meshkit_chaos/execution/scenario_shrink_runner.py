@@ -7,13 +7,14 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.campaign.failure_rate_statistics import SequentialTest
+from meshkit_chaos.campaign.failure_rate_statistics import SequentialTest, describe_failure_rate
 from meshkit_chaos.campaign.scenario_loop import Campaign, Provenance, SilentListener
-from meshkit_chaos.campaign.scenario_shrinker import ShrinkConfig, ShrinkOutcome, shrink
+from meshkit_chaos.campaign.scenario_reductions import with_single_objective
+from meshkit_chaos.campaign.scenario_shrinker import ShrinkConfig, ShrinkOutcome, Stopped, shrink
 from meshkit_chaos.campaign.shrink_attempt_runner import ShrinkAttempts, ShrinkStarted
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.execution.environment_per_run import RunObservers, RunTarget, compute_environment_class
+from meshkit_chaos.execution.environment_per_run import RunObservers, RunTarget, compute_environment_class, hide_secrets
 from meshkit_chaos.execution.recorded_credentials import restore_scenario, restore_variables
 from meshkit_chaos.execution.run_request import (
     BuildUnderTest,
@@ -25,11 +26,17 @@ from meshkit_chaos.execution.run_request import (
     Timing,
 )
 from meshkit_chaos.execution.target_opening import hold_environment_lease, open_run_target, permit_scenarios
+from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts
+from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.logs import logger
+from meshkit_chaos.plan import make_plan
 from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 from meshkit_chaos.slo import Duration
 
 FAILING_SCENARIO_FILE = "failing.yaml"
@@ -70,8 +77,6 @@ def shrink_run(
     failed: FailedRun, options: ShrinkOptions, *, stopped: Callable[[], str]
 ) -> tuple[ShrinkOutcome, ShrinkAttempts]:
     """Search for the smallest scenario that still fails. The search ends early once ``stopped`` returns a reason."""
-    from meshkit_chaos.execution.environment_per_run import hide_secrets  # noqa: PLC0415  # start-up time
-
     recorded = failed.started.plan.environment
     variables = restore_variables(recorded, options.variables) if failed.started.deployed else options.variables
     _prepare_output_directory(options.out, failed, resume=options.resume)
@@ -125,9 +130,6 @@ def read_failed_run(run_dir: Path, objective: str | None) -> FailedRun:
 
     Raises UsageError if the run did not miss that objective, or missed none.
     """
-    from meshkit_chaos.judge.run_evaluation import judge  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.run_journal.stored_run_reader import read_record  # noqa: PLC0415  # start-up time
-
     record = read_record(run_dir)
     verdict = judge(record)
     if record.started is None:
@@ -145,9 +147,6 @@ def read_failed_run(run_dir: Path, objective: str | None) -> FailedRun:
 
 
 def _list_missed_objectives(verdict: Verdict) -> list[str]:
-    """Return the ids of the objectives that failed in a run."""
-    from meshkit_chaos.judge.repeated_run_verdicts import objective_verdicts  # noqa: PLC0415  # start-up time
-
     return [name for name, result in objective_verdicts(verdict).items() if result == "fail"]
 
 
@@ -156,8 +155,6 @@ def _prepare_output_directory(out: Path, failed: FailedRun, *, resume: bool) -> 
 
     Raises UsageError if ``out`` cannot be written, or is not empty and the search is not being resumed.
     """
-    from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
-
     if not resume and out.exists() and (not out.is_dir() or any(out.iterdir())):
         raise UsageError(
             f"{out} is not an empty directory",
@@ -188,8 +185,6 @@ def find_recorded_environment(started: ev.RunStarted) -> str:
 
 def _restrict_to_objective(failed: FailedRun, description: EnvironmentDescription) -> Scenario:
     """Return the failed run's scenario with only the missed objective. Raises CannotRun if that scenario is not valid."""
-    from meshkit_chaos.campaign.scenario_reductions import with_single_objective  # noqa: PLC0415  # start-up time
-
     scenario = with_single_objective(failed.scenario, failed.objective)
     if (problem := _find_validation_problem(scenario, description, allowed_rules=None)) is not None:
         raise CannotRun(
@@ -206,9 +201,6 @@ def _find_validation_problem(
 
     Warnings count as problems unless their rule is in ``allowed_rules``. If that is None, all warnings are allowed.
     """
-    from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
-
     loaded = load_scenarios(scenario_to_yaml(scenario, environment=None).encode(), path="smaller.yaml", environment=description)
     for problem in loaded.problems:
         if problem.severity == "error" or (allowed_rules is not None and problem.rule not in allowed_rules):
@@ -225,7 +217,6 @@ def _make_interruptible(stopped: Callable[[], str], predicate: Callable[[Scenari
 
     This handles a signal that arrives between runs. The best result so far is kept.
     """
-    from meshkit_chaos.campaign.scenario_shrinker import Stopped  # noqa: PLC0415  # start-up time
 
     def check_unless_stopped(candidate: Scenario) -> bool:
         """Apply the wrapped predicate to a candidate scenario, or end the search if a stop was requested."""
@@ -238,10 +229,6 @@ def _make_interruptible(stopped: Callable[[], str], predicate: Callable[[Scenari
 
 def _build_candidate_validator(scenario: Scenario, run_target: RunTarget, seed: int) -> Callable[[Scenario], bool]:
     """Return a predicate for whether a candidate scenario can be planned and has no more lint problems than ``scenario``."""
-    from meshkit_chaos.plan import make_plan  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.to_yaml import scenario_to_yaml  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios  # noqa: PLC0415  # start-up time
-
     text = scenario_to_yaml(scenario, environment=None).encode()
     allowed_rules = frozenset(
         found.rule for found in load_scenarios(text, path="", environment=run_target.description).problems
@@ -286,8 +273,6 @@ class _SearchLogger:
 
     def on_failure_rate(self, failures: int, runs: int, test: SequentialTest | None) -> None:
         """Log the failure rate of the original scenario, and the statistical test that the search will use."""
-        from meshkit_chaos.campaign.failure_rate_statistics import describe_failure_rate  # noqa: PLC0415  # start-up time
-
         logger.info(f"the original scenario: {describe_failure_rate(failures, runs)}")
         if test is not None:
             logger.info(test.describe())

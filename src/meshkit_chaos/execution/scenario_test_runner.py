@@ -9,12 +9,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.campaign.scenario_test_runner import find_untested_objectives, run_scenario_test
 from meshkit_chaos.errors import DocumentError, JournalDamaged, Problem, UsageError
 from meshkit_chaos.input_files import build_document_error, load_scenarios_and_environment, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.report.scenario_test_output_formats import ScenarioTestReport
+from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
+from meshkit_chaos.scenario.scenario_test_loader import load_tests, scenarios_under_test
 from meshkit_chaos.scenario.scenario_test_model import ScenarioTest, TestFile
 
 _RAM_DISK: Final = Path("/dev/shm")  # noqa: S108  # test records are temporary, so avoid disk syncs
@@ -37,8 +40,6 @@ class LoadedTestFile:
 
 def load_test_file(file: Path) -> LoadedTestFile:
     """Load a test file, its scenarios and their environment. Raises DocumentError with the problems of all three files."""
-    from meshkit_chaos.scenario.scenario_test_loader import load_tests  # noqa: PLC0415  # start-up time
-
     if not file.is_file():
         raise UsageError(f"the test file {file} does not exist", hint="`meshkit-chaos init` and `meshkit-chaos new` create one")
     data = read_document(file)
@@ -68,9 +69,6 @@ def _read_problem_sources(problems: tuple[Problem, ...], sources: dict[str, byte
 
 def run_test_file(test_file: LoadedTestFile, *, strict: bool) -> ScenarioTestReport:
     """Run every test of a scenario test file, and return the results and the objectives that no test makes fail."""
-    from meshkit_chaos.campaign.scenario_test_runner import find_untested_objectives, run_scenario_test  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.report.scenario_test_output_formats import ScenarioTestReport  # noqa: PLC0415  # start-up time
-
     results = []
     with tempfile.TemporaryDirectory(dir=find_ram_disk(), prefix="meshkit-chaos-test-") as folder:
         for number, (test, scenario) in enumerate(_pair_tests_with_scenarios(test_file)):
@@ -93,8 +91,6 @@ def run_test_file(test_file: LoadedTestFile, *, strict: bool) -> ScenarioTestRep
 
 def _pair_tests_with_scenarios(test_file: LoadedTestFile) -> Iterator[tuple[ScenarioTest, Scenario]]:
     """Yield each test with each scenario that it applies to, in file order."""
-    from meshkit_chaos.scenario.scenario_test_loader import scenarios_under_test  # noqa: PLC0415  # start-up time
-
     for test in test_file.tests.tests:
         scenarios = scenarios_under_test(test, test_file.scenarios.scenarios)
         if test.record is not None:
@@ -108,8 +104,6 @@ def _find_scenario_for_recording(test: ScenarioTest, test_file: LoadedTestFile) 
 
     Raises UsageError if the recording is damaged or belongs to another scenario.
     """
-    from meshkit_chaos.run_journal.stored_run_reader import read_record  # noqa: PLC0415  # start-up time
-
     location = f"{test_file.path}:{test.line}"
     assert test.record is not None
     try:

@@ -10,7 +10,7 @@ from pathlib import Path
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.shared_template_variables import merged_vars
 from meshkit_chaos.errors import CannotRun, DocumentError, UsageError
-from meshkit_chaos.execution.environment_lease_holder import HeldLease
+from meshkit_chaos.execution.environment_lease_holder import HeldLease, hold_lease
 from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunObservers, RunTarget, SimulatedRunTarget
 from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget, attach_environment
@@ -93,8 +93,6 @@ def hold_environment_lease(run_target: RunTarget, locking: Locking) -> Iterator[
     if not (name or required):
         yield None
         return
-    from meshkit_chaos.execution.environment_lease_holder import hold_lease  # noqa: PLC0415  # the database is slow to import
-
     if not history.startswith("postgresql"):
         logger.warning(
             f"the lease {name or required} is stored in {history}; only jobs that use the same history will wait for this run"

@@ -125,7 +125,6 @@ def _setup_checks(file: ScenarioFile) -> Iterator[CheckPrerequisite]:
 
 
 def _measured_workloads(file: ScenarioFile) -> tuple[Workload, ...]:
-    """Return the workloads that the file's indicators measure."""
     checks = (one.probe.check for one in file.indicators if one.probe is not None)
     measured = {check.workload for check in checks if isinstance(check, WorkloadCheck)}
     return tuple({one.name: one for each in file.scenarios for one in each.workloads if one.name in measured}.values())

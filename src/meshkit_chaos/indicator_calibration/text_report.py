@@ -34,7 +34,6 @@ def _format_table(result: CalibrationResult) -> Iterator[str]:
 
 
 def _format_cell(reaction: Reaction) -> str:
-    """Format an indicator's reaction to one outage as a table cell."""
     if reaction.result != "noticed":
         return _LABELS[reaction.result]
     times = {"bad": reaction.bad_after_ms, "unknown": reaction.unknown_after_ms, "good": reaction.good_after_ms}
@@ -77,7 +76,6 @@ def _suggest_other_outage(failed: OutageResult, result: CalibrationResult) -> It
 
 
 def _format_summary(result: CalibrationResult) -> str:
-    """Return the final line, with the calibration's verdict."""
     total = format_count(max(len(outage.reactions) for outage in result.outages), "indicator")
     if result.verdict == "fail":
         return f"✗ Fail: {len(result.blind)} of {total} did not detect the outage: {', '.join(result.blind)}"

@@ -132,5 +132,4 @@ class ActiveInjections:
         return isinstance(call, Start | Join | Lift) and any(fault.excuses for fault in self.faults_on(call.member))
 
     def is_stopped(self, member: str) -> bool:
-        """Return whether an active fault has stopped or paused the member."""
         return any(fault.silences for fault in self.faults_on(member))

@@ -114,7 +114,6 @@ class LiveIndicators:
         self._guards_enabled = True
 
     def disable_guard_rails(self) -> None:
-        """Stop checking the guard rails."""
         self._guards_enabled = False
 
     def _has_unresponsive_members(self, tracker: IndicatorTracker, round_: Round) -> bool:

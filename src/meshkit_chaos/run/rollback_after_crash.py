@@ -324,7 +324,6 @@ class _Recovery:
                 self._journal.append_from_reserve(event)
 
     def _redact_secrets(self, environment: StandingEnvironment) -> None:
-        """Redact the environment's secrets from all further journal events."""
         if self._journal is not None:
             self._journal.set_redactor(build_event_redactor(environment.secrets.redactor))
 

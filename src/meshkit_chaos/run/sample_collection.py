@@ -62,9 +62,7 @@ class RunSampler(Protocol):
         """Complete the samples of the indicators that measure a workload, and take no more."""
         ...
 
-    def stop(self) -> None:
-        """Stop taking samples."""
-        ...
+    def stop(self) -> None: ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,7 +107,6 @@ class SampleCollector:
 
     @property
     def started(self) -> bool:
-        """Whether sampling has been started."""
         return self._live is not None
 
     def start(self, *extra_tasks: Callable[[], Coroutine[Any, Any, None]]) -> None:

@@ -85,7 +85,6 @@ def handled_by(callback: Callable[[signal.Signals], None]) -> contextlib.Abstrac
     """Return a context in which stop signals are passed to ``callback``."""
 
     def handle(number: int, frame: FrameType | None) -> None:
-        """Pass a signal to the callback."""
         del frame
         note_stop_signal()
         callback(signal.Signals(number))

@@ -248,7 +248,6 @@ def _is_only_waiting(state: State) -> bool:
 
 
 def _start_node(state: State, node: Node, now: int) -> Transition:
-    """Return the state and commands that start one node of the plan."""
     match node:
         case InjectNode():
             state, entered = _enter_phase(replace(state, resolving=node.id), "inject")
@@ -304,7 +303,6 @@ def expected_unavailable(state: State) -> frozenset[str]:
 
 
 def _members_under_fault(state: State, predicate: Callable[[Fault], bool]) -> frozenset[str]:
-    """Return the members of the outstanding injections whose fault satisfies ``predicate``."""
     kinds = {node.id: CATALOGUE[node.step.fault] for node in state.plan.nodes if isinstance(node, InjectNode)}
     return frozenset(member for node, members in state.outstanding.items() if predicate(kinds[node]) for member in members)
 
