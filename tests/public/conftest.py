@@ -1,22 +1,36 @@
-"""Provides the source of earlier releases, extracted from git."""
+"""Provides the data that earlier releases stored. ``make_release_data.py`` describes it."""
 
-import subprocess
+import json
+import os
 import sys
 from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
-sys.path += [str(ROOT / "tests" / name) for name in ("run", "notify", "gate", "history")]  # their helpers are reused here
-RELEASES = ("debb4f9", "644d3fd2", "134b3bc6")
-"""The first release, the last one before environments were sorted by kind, and one with the earlier wording."""
+from unpacking import untar
+
+HERE = Path(__file__).parent
+sys.path += [str(HERE.parent / name) for name in ("run", "notify", "gate", "history")]  # their helpers are reused here
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def released(request, tmp_path_factory):
-    packed = subprocess.run(["git", "archive", request.param, "src"], cwd=ROOT, capture_output=True, check=False)
-    if packed.returncode != 0:
-        pytest.skip(f"git has no {request.param} here: the checkout is shallow, or there is none")
-    folder = tmp_path_factory.mktemp("released")
-    subprocess.run(["tar", "-x"], input=packed.stdout, cwd=folder, check=True)
-    return folder
+@pytest.fixture(params=sorted((HERE / "releases").glob("*.tar.xz")), ids=lambda archive: archive.name.partition(".")[0])
+def released(request, tmp_path, monkeypatch):
+    """Unpack a release's data into the working directory, as if this user had stored it there before a reboot."""
+    untar(request.param, tmp_path)
+    state = json.loads((tmp_path / "state/environments/sleepers/environment.json").read_text())
+    replacements = {
+        "/tmp/release-data": str(tmp_path),  # where the release ran
+        state["boot"]: "an-earlier-boot",  # so that no recorded pid is taken for a running process
+        f'"owner": {state["owner"]}': f'"owner": {os.getuid()}',
+        f'"owner":{state["owner"]}': f'"owner":{os.getuid()}',
+    }
+    for file in filter(Path.is_file, [*tmp_path.glob("state/**/*"), *tmp_path.glob("killed/**/*.jsonl")]):
+        text = file.read_text()
+        for old, new in replacements.items():
+            text = text.replace(old, new)
+        file.write_text(text)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    monkeypatch.setattr("tempfile.tempdir", None)
+    return tmp_path

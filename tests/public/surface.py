@@ -1,4 +1,7 @@
-"""Prints the public names that docs/compatibility.md guarantees, one per line, for the imported version of the package."""
+"""Prints the public names that docs/compatibility.md guarantees, one per line.
+
+After adding a name, run ``python tests/public/surface.py > tests/public/names.txt``.
+"""
 
 import inspect
 import json

@@ -1,6 +1,6 @@
 """A user's program, written for the first release. Never adapt it to a change: that is what it is here to prevent.
 
-``store`` leaves results, a history and a mesh that stays up; ``use`` works with them, perhaps under a later version.
+``store`` leaves results, a history and a mesh that stays up; ``use`` works with them.
 """
 
 import hashlib
