@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import hashlib
 import os
 import signal
 from pathlib import Path
 
 import pytest
 from echo_system import RESTRICTED, EchoSystem, container, step, workload
-
-from meshkit_chaos.environments.kinds.kubernetes import admission_policies
-from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import PREVIOUS_PROCESS_COMMAND
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
 TIMING = {"periodSeconds": 1, "timeoutSeconds": 3, "failureThreshold": 2, "initialDelaySeconds": 3}
@@ -57,13 +53,3 @@ def test_a_pause_that_ends_without_an_exit_does_not_pass(namespace):
     os.kill(tracer, signal.SIGKILL)
     assert run.wait() == 2, system.output
     assert "ended" in system.output
-
-
-def test_the_policies_of_the_previous_version_still_admit_a_run(namespace, monkeypatch):
-    """The run uses the helper that those policies pin, and advises the upgrade."""
-    assert hashlib.sha256(PREVIOUS_PROCESS_COMMAND[2].encode()).hexdigest()[:16] == "e32ec5251a8655ca"
-    monkeypatch.setattr(admission_policies, "PROCESS_COMMAND", PREVIOUS_PROCESS_COMMAND)
-    system = EchoSystem(namespace, workload(replicas=1)).describe(step("pause"), step("kill"))
-    assert system.run("run") == 0, system.output
-    assert "env rbac` again" in system.output
-    system.assert_nothing_left()

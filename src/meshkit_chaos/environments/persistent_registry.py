@@ -10,6 +10,8 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+import platformdirs
+
 from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.state_directory import OPEN_RUN, QUARANTINE, STATE
 from meshkit_chaos.errors import UsageError
@@ -25,8 +27,6 @@ def state_root() -> Path:
     override = os.environ.get("MESHKIT_CHAOS_STATE")
     if override:
         return Path(override) / "environments"
-    import platformdirs  # noqa: PLC0415  # most commands do not need it
-
     return Path(platformdirs.user_state_dir("meshkit-chaos")) / "environments"
 
 

@@ -4,13 +4,9 @@ from __future__ import annotations
 
 from typing import Final, assert_never
 
-from msgspec import structs
-
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.faults.plugin_guards import PLUGIN_BUG
 from meshkit_chaos.faults.upgrade import is_done_by_controller
-from meshkit_chaos.plan.data_destruction import destructive_actions
 from meshkit_chaos.plan.feasibility import find_plan_rejections, sample_lag
 from meshkit_chaos.plan.graph_node_types import (
     AdjustNode,
@@ -76,11 +72,6 @@ def make_plan(
     )
     nodes = with_deadlines(steps, scenario, environment)
     has_faults = any(isinstance(node, InjectNode) for node in nodes)
-    # Older versions cannot read a plan that names these actions, so only the plans that use them do.
-    unused = set(DESTRUCTIVE_CONDITIONS).difference(destructive_actions(scenario))
-    capabilities = structs.replace(
-        capabilities, conditions=tuple(condition for condition in capabilities.conditions if condition not in unused)
-    )
     return Plan(
         scenario=scenario,
         environment=environment,

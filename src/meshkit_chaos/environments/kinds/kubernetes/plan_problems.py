@@ -11,7 +11,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, SERVICES, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.injector.image_check import find_image_problems, has_run_image
-from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import choose_process_command, explain_not_admitted
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import explain_not_admitted
 from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     as_member,
@@ -106,10 +106,7 @@ async def _try_admission(
             )
         yield f"the cluster does not admit the helper for network faults: {reason}"
     if ClusterNeed.PROCESS_HELPER in needs and ClusterNeed.NODE_HELPER not in needs:
-        command = await choose_process_command(api, image, pod)
-        helpers = [
-            build_process_helper(image, pod, context, command) for context in (as_root_with("SYS_PTRACE"), as_member(pod))
-        ]
+        helpers = [build_process_helper(image, pod, context) for context in (as_root_with("SYS_PTRACE"), as_member(pod))]
         if await explain_not_admitted(api, pod, helpers[0]) and (reason := await explain_not_admitted(api, pod, helpers[1])):
             yield f"the cluster does not admit the helper that kills or freezes members: {_with_advice(reason, pod)}"
     if ClusterNeed.IMAGE_HOLD in needs:

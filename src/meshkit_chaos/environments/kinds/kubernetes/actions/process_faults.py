@@ -22,13 +22,11 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.injector.image_check import lacks_python
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import (
     HelperLauncher,
-    choose_process_command,
     container_state,
     explain_not_admitted,
 )
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     NODE_HELPER,
-    PREVIOUS_PROCESS_COMMAND,
     as_member,
     as_root_with,
     build_node_helper,
@@ -75,7 +73,6 @@ class PodProcesses:
         """The containers whose helpers have died with them, even if the status of their pods does not show that yet."""
         self._users: dict[str, tuple[int, int]] = {}
         """The user and group of the processes of each image."""
-        self._command: tuple[str, ...] = ()
         self._paused: set[str] = set()
         """The containers that this process has frozen, and that a liveness probe may kill."""
         self._doubted: set[str] = set()
@@ -114,13 +111,12 @@ class PodProcesses:
         image = self._scope.mesh.helper_image
         if lacks_python(image):
             raise EnvironmentProblem(f"the image {image} has no python3")
-        self._command = self._command or await choose_process_command(self._scope.api, image, pod)
-        container = build_process_helper(image, pod, as_root_with("SYS_PTRACE"), self._command)
+        container = build_process_helper(image, pod, as_root_with("SYS_PTRACE"))
         if (session := await self._launcher.reuse(pod, container)) is not None:
             container = next(one for one in pod.raw["spec"]["ephemeralContainers"] if one["name"] == session.address[2])
         else:
             if await explain_not_admitted(self._scope.api, pod, container):
-                container = build_process_helper(image, pod, as_member(pod, self._users.get(pod.image)), self._command)
+                container = build_process_helper(image, pod, as_member(pod, self._users.get(pod.image)))
             session = await self._launcher.add(pod, container)
         ability, *ids = (await session.request("check")).split()
         if ability == "nothing" and ids:
@@ -128,7 +124,7 @@ class PodProcesses:
                 return session, "freeze"  # the check cannot open the files of another user, but ptrace does not need to
             await session.close()
             user = self._users[pod.image] = (int(ids[0]), int(ids[1]))
-            session = await self._launcher.add(pod, build_process_helper(image, pod, as_member(pod, user), self._command))
+            session = await self._launcher.add(pod, build_process_helper(image, pod, as_member(pod, user)))
             ability = (await session.request("check")).split()[0]
         return session, ability
 
@@ -151,12 +147,6 @@ class PodProcesses:
                 self._paused.add(pod.container_id)
             if session.address[2] == NODE_HELPER or pod.raw["spec"].get("hostPID"):
                 self._scope.incidents.note_frozen_probes(pod)
-            elif self._command == PREVIOUS_PROCESS_COMMAND:
-                self._scope.incidents.note(
-                    f"pod {pod.name}",
-                    "the cluster admits only an older helper, which can block the kubelet's probes and restarts during a "
-                    "pause: apply `meshkit-chaos env rbac` again",
-                )
 
     async def _freeze(self, member: str, pod: MemberPod, session: HelperSession, max_duration: Duration) -> None:
         record = _FreezeRecord(

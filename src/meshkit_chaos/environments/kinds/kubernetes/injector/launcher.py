@@ -24,10 +24,6 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import cr
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     HELPER_PREFIX,
     IDLE_S,
-    PREVIOUS_PROCESS_COMMAND,
-    PROCESS_COMMAND,
-    as_member,
-    build_process_helper,
 )
 from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperGone, HelperSession
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
@@ -86,14 +82,6 @@ async def explain_not_admitted(api: KubeApi, pod: MemberPod, container: KubeObje
     except ApiRefusal as error:
         return error.said
     return ""
-
-
-async def choose_process_command(api: KubeApi, image: str, pod: MemberPod) -> tuple[str, ...]:
-    """Return the command of the process helper, or that of its previous version if the cluster admits only that one."""
-    for command in (PROCESS_COMMAND, PREVIOUS_PROCESS_COMMAND):
-        if not await explain_not_admitted(api, pod, build_process_helper(image, pod, as_member(pod), command)):
-            return command
-    return PROCESS_COMMAND
 
 
 async def _add_container(api: KubeApi, pod: MemberPod, container: KubeObject, query: Mapping[str, str] | None = None) -> str:

@@ -41,8 +41,6 @@ def _read(name: str) -> str:
 
 NETWORK_COMMAND: Final = _command("sh", NETWORK_HELPER_SCRIPT)
 PROCESS_COMMAND: Final = _command("python3", _read("process_helper.py"))
-PREVIOUS_PROCESS_COMMAND: Final = _command("python3", _read("previous_process_helper.txt"))
-"""The only process helper that the admission policies of earlier versions allow. Its text must not change."""
 NODE_COMMAND: Final = _command("sh", _read("node_helper.sh"))
 SERVICE_CLIENT_COMMAND: Final = _command("python3", _read("service_client.py"))
 IMAGE_CHECK_COMMAND: Final = _command("sh", _IMAGE_CHECK_SCRIPT)
@@ -82,11 +80,9 @@ def build_network_helper(image: str) -> KubeObject:
     return _build_container(NETWORK_HELPER, image, NETWORK_COMMAND, IDLE_S) | _confined(as_root_with("NET_ADMIN"))
 
 
-def build_process_helper(
-    image: str, pod: MemberPod, context: KubeObject, command: tuple[str, ...] = PROCESS_COMMAND
-) -> KubeObject:
+def build_process_helper(image: str, pod: MemberPod, context: KubeObject) -> KubeObject:
     """Return the ephemeral container that freezes or kills a member from inside its process namespace."""
-    container = _build_container(f"{HELPER_PREFIX}process", image, command, pod.container_id, IDLE_S)
+    container = _build_container(f"{HELPER_PREFIX}process", image, PROCESS_COMMAND, pod.container_id, IDLE_S)
     return container | _confined(context) | {"targetContainerName": pod.container}
 
 
