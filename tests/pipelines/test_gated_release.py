@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 from act_runner import ROOT, ActRepository
 from bucket_server import BUCKET, run_s3_server, s3_variables
-from earlier_pipelines import RELEASES, run_earlier_python
 from fake_approvals_api import serve_github_approvals
 from fake_github import FakeGitHub
 from git_http_server import serve_git
@@ -137,22 +136,6 @@ def test_the_build_input_alone_opens_the_gate(forge, places):
     assert retest.jobs == dict.fromkeys(("start", "chaos", "report"), "success"), retest.said
     released = release(forge, inputs={"subject": f"commit={commit}"})
     assert f"released {commit}" in released, released
-
-
-@pytest.mark.parametrize("version", RELEASES)
-def test_earlier_workflows_keep_working_and_their_results_survive_an_upgrade(forge, version):
-    """The old nightly workflow runs with this version of the tool. The new gate then finds its pass."""
-    assert run(["init", "--simulated"]) == 0
-    Path("chaos-project.yaml").unlink()
-    options = (f"--dir={forge.repository}", "--env=simulated-mesh.yaml", f"--install={INSTALL}")
-    run_earlier_python(version, "-m", "meshkit_chaos", "pipelines", "init", "github", *options)
-    tested, history = forge.commit("Add chaos tests"), f"--var=CHAOS_HISTORY=git:{forge.repository}#results"
-    night = forge.act("schedule", "chaos-nightly", "--job=gate", history)
-    assert night.jobs == dict.fromkeys(("chaos", "history", "gate"), "success"), night.said
-    assert run(["pipelines", "init", "github", "--force"]) == 0
-    forge.commit("Upgrade the pipelines")
-    released = release(forge, history, inputs={"subject": f"commit={tested}"})
-    assert f"released {tested}" in released, released
 
 
 @pytest.mark.lab

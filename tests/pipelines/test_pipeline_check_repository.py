@@ -8,7 +8,6 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from earlier_pipelines import RELEASES, render_earlier_pipelines
 from shipped_pipelines import INSTALL, ROOT, render_pipelines
 
 from meshkit_chaos.cli.app import run
@@ -384,14 +383,6 @@ def test_supported_edits_are_clean(check, file):
     for pattern, replacement in SUPPORTED_EDITS[file].items():
         edit(file, pattern, replacement)
     assert check() == []
-
-
-@pytest.mark.parametrize("release", RELEASES)
-def test_scripts_of_earlier_pipelines_are_reported(check, release):
-    """Pipelines from before the `ci` commands have scripts, and are not compared with the templates."""
-    assert run(["init", "--simulated"]) == 0
-    write(render_earlier_pipelines(release))
-    assert {"error MP115", "warning MP135"} & set(summary(check())) == {"error MP115"}
 
 
 @pytest.mark.parametrize("option", ["--nope", "--bisect=x", "'"])

@@ -6,7 +6,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from earlier_pipelines import render_earlier_pipelines
 from shipped_pipelines import read_own_pipelines, render_user_pipelines
 
 from meshkit_chaos.errors import DocumentError
@@ -14,6 +13,8 @@ from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, u
 from meshkit_chaos.pipelines.lint_rule_catalogue import RULES
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 
+SCRIPTED = Path(__file__).with_name("scripted")
+"""Pipelines that call each command themselves, instead of the ``ci`` commands."""
 NIGHTLY = ".github/workflows/chaos-nightly.yml"
 RELEASE = ".github/workflows/chaos-release-gate.yml"
 ON_DEMAND = ".github/workflows/chaos-on-demand.yml"
@@ -205,9 +206,9 @@ UNSAFE_EDITS: dict[str, tuple[str, Callable[[str], str], str]] = {
 
 @pytest.mark.parametrize("name", UNSAFE_EDITS)
 def test_each_unsafe_edit_is_found(name: str) -> None:
-    """Each edit of an earlier release's file triggers exactly one rule besides that against scripts, at a valid position."""
+    """Each edit of a scripted pipeline triggers exactly one rule besides that against scripts, at a valid position."""
     place, edit, rule = UNSAFE_EDITS[name]
-    text = edit(render_earlier_pipelines()[place])
+    text = edit((SCRIPTED / f"{'azure' if place.startswith('azure') else 'github'}-{Path(place).name}").read_text())
     problems = check_pipeline_text(text, place)
     assert {what for _, _, what in problems} - {"not-plain-command"} == {rule}
     lines = text.split("\n")

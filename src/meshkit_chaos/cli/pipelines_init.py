@@ -199,16 +199,11 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **options:
     _reject_unsupported_options(ci)
     _require_repository_root(folder)
     given, earlier = _given_options(click.get_current_context(), options), _recorded_options(folder, ci, options)
-    project_text = updated_project_text(folder, ci, given, earlier)
+    project_text = updated_project_text(folder, ci, given, has_pipelines=has_options_header(folder, ci))
     own = {name: value for name, value in (earlier | given).items() if name not in PROJECT_OPTIONS}
     own = {name: tuple(filter(None, value)) if isinstance(value, tuple) else value for name, value in own.items()}
     if kept := _format_options({name: value for name, value in own.items() if name not in given}):
         logger.info(f"keeping the options of the existing pipelines: {kept}")
-    if own.get("install") and "install" not in given and not has_options_header(folder, ci):
-        logger.warning(
-            "warning: the existing pipelines are from a version without the `ci` commands; every job will fail if their "
-            "install command still installs that version, so pass --install with the new version"
-        )
     own["command"] = f"meshkit-chaos pipelines init {platform} {_format_options(own)}".rstrip()
     settings = build_settings(ci, parse_project(folder / PROJECT_FILE, project_text.encode()), own)
     texts = render_pipeline_files(platform, settings)

@@ -10,18 +10,16 @@ import importlib.resources
 import json
 import re
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import yaml
+from jinja2 import DictLoader, Environment, StrictUndefined
 
 from meshkit_chaos import __version__
 from meshkit_chaos.pipelines.pinned_github_actions import PINS
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.settings import PipelineSettings
 from meshkit_chaos.project.settings import is_database
-
-if TYPE_CHECKING:
-    from jinja2 import Environment
 
 CONSTRAINTS: Final = "chaos-constraints.txt"
 _DRIVERS: Final = {"s3": "obstore", "postgres": "'psycopg[binary]'"}
@@ -75,8 +73,6 @@ def _install_lines(settings: PipelineSettings) -> tuple[str, ...]:
 @cache
 def _jinja_environment() -> Environment:
     """Return the cached Jinja environment with the pipeline templates of all platforms."""
-    from jinja2 import DictLoader, Environment, StrictUndefined  # noqa: PLC0415  # start-up time
-
     folder = importlib.resources.files("meshkit_chaos") / "pipelines" / "templates"
     texts = {
         f"{platform}/{file.name}": file.read_text(encoding="utf-8")

@@ -12,7 +12,7 @@ from meshkit_chaos.errors import ChaosError, Problem
 from meshkit_chaos.logs import logger
 from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems
 from meshkit_chaos.pipelines.generated_file_edits import find_unsupported_edits
-from meshkit_chaos.pipelines.job_classification import calls_of, link_definitions
+from meshkit_chaos.pipelines.job_classification import link_definitions
 from meshkit_chaos.pipelines.parsed_workflow_model import PipelineDefinition
 from meshkit_chaos.pipelines.policy_fit_checks import find_policy_mismatches, find_unrun_scenarios, read_project_policy
 from meshkit_chaos.pipelines.project_fit_checks import find_project_mismatches
@@ -48,11 +48,8 @@ def check_pipelines(
     problems += find_ungated_releases(linked, project)
     problems += find_missing_declaration(own, project, generated)
     kept = [problem for problem in dict.fromkeys(problems) if problem.severity == "error" or not _is_silenced(problem)]
-    if any(calls_of(job, "ci gate") for one in linked for job in one.jobs):  # older pipelines must keep passing the check
-        return [
-            replace(problem, severity="error") if problem.rule.startswith(_SILENCEABLE_ERRORS) else problem for problem in kept
-        ]
-    return kept
+    # These are reported as warnings, so that a comment can silence them.
+    return [replace(problem, severity="error") if problem.rule.startswith(_SILENCEABLE_ERRORS) else problem for problem in kept]
 
 
 def _generate_again(

@@ -117,7 +117,7 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
 
     @property
     def history_variables(self) -> tuple[str, ...]:
-        """The optional plain variables of the history. Pipelines of earlier versions chose their remote in CHAOS_HISTORY."""
+        """The optional plain variables of the history. CHAOS_HISTORY replaces a git location."""
         if self.history_in_git:
             return ("CHAOS_HISTORY",)
         return ("AWS_REGION", "AWS_ENDPOINT", "AWS_ALLOW_HTTP") if self.uses_s3 else ()

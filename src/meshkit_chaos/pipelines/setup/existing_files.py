@@ -16,11 +16,9 @@ from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from meshkit_chaos.text_files import plain_utf8
 from meshkit_chaos.text_formatting import format_list
 
-_HEADER: Final = re.compile(r"^# .*?\bmeshkit-chaos pipelines init (\w+.*)$", re.MULTILINE)
+_HEADER: Final = re.compile(r"^# Options: meshkit-chaos pipelines init (\w+.*)$", re.MULTILINE)
 _SECRET: Final = re.compile(r"\$\{\{\s*secrets\.(\w+)")
 _COMMENT: Final = re.compile(r"(?m)(?:^|\s)#.*")
-_MERGED_JOBS: Final = frozenset(("history", "gate", "tell", "chaos-tell.yml", "keep-decision", "cluster"))
-"""The jobs of earlier versions whose work the ``ci`` commands now do."""
 
 
 def recorded_arguments(folder: Path, platform: CiPlatform) -> list[str]:
@@ -36,7 +34,7 @@ def recorded_arguments(folder: Path, platform: CiPlatform) -> list[str]:
 
 
 def has_options_header(folder: Path, platform: CiPlatform) -> bool:
-    """Return whether the pipelines have an ``# Options:`` line. Those from before the project file have another header."""
+    """Return whether the pipelines were generated, which their ``# Options:`` line shows."""
     header = f"# Options: meshkit-chaos pipelines init {platform.name}"
     return any(header in _read_text(folder / name) for name in platform.templates.values())
 
@@ -55,12 +53,8 @@ def describe_losses(folder: Path, platform: CiPlatform, texts: Mapping[str, str]
     for name, text in texts.items():
         before = _read_text(folder / name)
         kept = _job_ids(name, text)
-        lost = [job for job in _job_ids(name, before) if job not in kept]
-        merged = [job for job in lost if job in _MERGED_JOBS and "meshkit-chaos ci " not in before]
-        if merged:
-            yield f"{name}: the work of {format_list(merged)} moves into the other jobs; update any required status checks"
-        for job in lost:
-            if job not in merged:
+        for job in _job_ids(name, before):
+            if job not in kept:
                 yield f"{name}: the new file has no job `{job}`; if you still need it, move it to a file of your own"
         if unused := sorted(set(_SECRET.findall(_COMMENT.sub("", before))).difference(_SECRET.findall(text))):
             yield f"{name}: the new file does not use the secrets {format_list(unused)}"

@@ -35,26 +35,21 @@ PROJECT_OPTIONS: Final = frozenset(
 """The parameters of ``pipelines init`` that are keys of the project file."""
 
 
-def updated_project_text(folder: Path, platform: CiPlatform, given: Mapping[str, Any], earlier: Mapping[str, Any]) -> str:
-    """Return the text of the project file with the ``given`` options.
-
-    ``earlier`` are the options in the header of pipelines from before the project file. They only fill in missing keys.
-    """
+def updated_project_text(folder: Path, platform: CiPlatform, given: Mapping[str, Any], *, has_pipelines: bool) -> str:
+    """Return the text of the project file with the ``given`` options."""
     if given.get("environments") and given.get("clusters"):
         hint = f"list each environment as a cluster in {given['clusters']}"
         raise UsageError("--env and --matrix cannot be used together", hint=hint)
-    text = _read_project_text(folder, adopt="scenarios" not in {**earlier, **given})
+    text = _read_project_text(folder, adopt="scenarios" not in given)
     present = read_keys(text)
     places = {"environments", "clusters"}
-    taken = {*present, *given, *(places if places & {*present, *given} else ())}
-    chosen = {**{key: value for key, value in earlier.items() if key not in taken}, **given}
-    values = {key: _to_yaml_value(key, value, folder, platform) for key, value in chosen.items() if key in PROJECT_OPTIONS}
+    values = {key: _to_yaml_value(key, value, folder, platform) for key, value in given.items() if key in PROJECT_OPTIONS}
     if any(values.get(key) for key in places):
         values = dict.fromkeys(places) | values
         if "scenarios" not in values and places.isdisjoint(present):
             values |= _narrow_scenario_files(folder, text)
     old, new = (keys.get("history") or DEFAULT_REMOTE for keys in (present, present | values))
-    if earlier and old != new:
+    if has_pipelines and old != new:
         logger.warning(f"warning: the results in {old} are not moved; to copy them, run {_copy_commands(str(old), str(new))}")
         logger.warning("warning: run this command on each release branch too, because its jobs need the new credentials")
     if is_remote(values.get("history") or ""):

@@ -9,6 +9,7 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import build_document_error, load_environment_if_valid, read_document
+from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.project.settings import ProjectSettings
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SecretSource
@@ -17,8 +18,6 @@ from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 
 def load_route_secrets(project: ProjectSettings, platform: str) -> tuple[str, ...]:
     """Return the secret variables that the project's notification channels read."""
-    from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
-
     path = project.routes_file
     data = read_document(path)
     loaded = load_routing(data, path=str(path), project=project.name)
