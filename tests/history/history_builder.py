@@ -25,7 +25,6 @@ from meshkit_chaos.history.database import open_sqlite
 from meshkit_chaos.history.evidence_archives import collect_evidence, write_evidence
 from meshkit_chaos.history.file_store import FolderStore
 from meshkit_chaos.history.index_locks_and_writes import delete_invocation
-from meshkit_chaos.history.optional_table_creation import is_writable
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import RetentionRules, drop_files, drop_reports, find_old_bundles, find_old_logs
 from meshkit_chaos.history.stored_files import StoredFiles
@@ -149,14 +148,18 @@ def prune_history(history: History, keep: str = "1d", *, keep_last: int = 0, kee
     return drop_files(files, going, find_old_logs(files, rules, now=now)) + drop_reports(history)
 
 
+def downgrade_schema(connection: sa.Connection) -> None:
+    """Give an index the schema of the first release."""
+    for table in ("former_names", "strikes", "pruned_failures", "contexts", "projects", "run_details"):
+        connection.exec_driver_sql(f"DROP TABLE {table}")
+    connection.exec_driver_sql("UPDATE alembic_version SET version_num = '0004'")
+
+
 def prune_as_an_earlier_release(history: History, invocation: str) -> None:
     """Delete an invocation with its files, and leave only the rows that 93fa51b0 leaves."""
     failures = [one for one in history.invocation(invocation)[1] if one.verdict == "fail"]
     with history.database.writing() as connection:
         delete_invocation(connection, invocation)
         connection.execute(sa.insert(t.pruned), [{"invocation": invocation, "at": START}])
-        if is_writable(connection, t.pruned_failures):
-            connection.execute(
-                sa.insert(t.pruned_failures), [{"invocation": invocation, "failures": encode(failures).decode()}]
-            )
+        connection.execute(sa.insert(t.pruned_failures), [{"invocation": invocation, "failures": encode(failures).decode()}])
     history.store.change({name: None for name in history.store.names() if invocation in name})

@@ -16,6 +16,7 @@ from alembic.script import ScriptDirectory
 from history_builder import (
     RENAMED,
     all_results,
+    downgrade_schema,
     evidence_of,
     make_variant,
     open_test_history,
@@ -30,11 +31,9 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.changed_invocation_tracking import changed_since
 from meshkit_chaos.history.data_model import PastScenario, RunContext
-from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
+from meshkit_chaos.history.database import SCHEMA_VERSION, Database, open_postgres, open_sqlite
 from meshkit_chaos.history.index_tables import metadata, rates
-from meshkit_chaos.history.optional_table_creation import OPTIONAL_TABLES, UNRELEASED_SCHEMAS
 from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.schema_compatibility_checks import SCHEMA_VERSION
 from meshkit_chaos.history.storage_url_opener import open_history_at
 from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 
@@ -73,14 +72,13 @@ def without_details(result: PastScenario) -> PastScenario:
     return structs.replace(result, context=RunContext(), runs=tuple(structs.replace(run, details=None) for run in result.runs))
 
 
-def test_missing_optional_tables_are_added_on_open(tmp_path: Path) -> None:
-    """An older index gets the optional tables and keeps its data. The new tables stay empty until a rebuild."""
+def test_older_index_is_migrated_on_open(tmp_path: Path) -> None:
+    """An older index gets the missing tables and keeps its data. The new tables stay empty until a rebuild."""
     with open_test_history(tmp_path / "h") as history:
         add_two_failures_and_prune_one(history, tmp_path)
         (before,) = all_results(history)
-    with closing(sqlite3.connect(tmp_path / "h" / "index.sqlite")) as connection, connection:
-        for table in OPTIONAL_TABLES:
-            connection.execute(f"DROP TABLE {table.name}")
+        with history.database.writing() as connection:
+            downgrade_schema(connection)
     with open_test_history(tmp_path / "h") as history:
         assert all_results(history) == (structs.replace(without_details(before), was=""),)
         assert history.pruned_failures() == ()
@@ -90,43 +88,14 @@ def test_missing_optional_tables_are_added_on_open(tmp_path: Path) -> None:
         assert all_results(history) == (before,)
 
 
-def test_index_without_optional_tables_can_be_read_and_written(tmp_path: Path) -> None:
-    """The history works without the optional tables, as when a user cannot create tables or an old backup is restored."""
-    with open_test_history(tmp_path / "h") as history:
-        with history.database.writing() as connection:
-            for table in OPTIONAL_TABLES:
-                connection.exec_driver_sql(f"DROP TABLE {table.name}")
-        add_two_failures_and_prune_one(history, tmp_path)
-        assert [one.was for one in all_results(history)] == [""]
-        assert history.pruned_failures() == ()
-        assert verify_history(history).problems == ()
-
-
-@pytest.mark.parametrize("version", UNRELEASED_SCHEMAS)
-def test_index_with_an_unreleased_schema_is_converted(tmp_path: Path, version: str) -> None:
-    """Data from the extra columns of unreleased builds is carried over, and the index returns to the released
-    schema version.
-    """
-    with open_test_history(tmp_path / "h") as history:
-        add_two_failures_and_prune_one(history, tmp_path)
-        before, pruned = all_results(history), history.pruned_failures()
-        assert [one.was for one in (*before, *pruned)] == ["leader-crashed"] * 2
-    with closing(sqlite3.connect(tmp_path / "h" / "index.sqlite")) as connection, connection:
-        connection.execute("ALTER TABLE results ADD COLUMN was TEXT NOT NULL DEFAULT ''")
-        connection.execute("UPDATE results SET was = 'leader-crashed'")
-        if version == "0006":
-            connection.execute("ALTER TABLE pruned ADD COLUMN failures TEXT NOT NULL DEFAULT ''")
-            connection.execute("UPDATE pruned SET failures = (SELECT failures FROM pruned_failures)")
-        for table in OPTIONAL_TABLES:
-            connection.execute(f"DROP TABLE {table.name}")
-        connection.execute("UPDATE alembic_version SET version_num = ?", [version])
-    for number in (7, 8):
-        with open_test_history(tmp_path / "h") as history:
-            assert history.pruned_failures() == (pruned if version == "0006" else ())
-            history.add(write_results_dir(make_variant(evidence_of(), number), tmp_path / f"out-{number}"))
-            assert all_results(history)[-1] == without_details(before[0])
-    with closing(sqlite3.connect(tmp_path / "h" / "index.sqlite")) as connection:
-        assert connection.execute("SELECT version_num FROM alembic_version").fetchall() == [("0004",)]
+def test_unknown_older_schema_is_rejected(tmp_path: Path) -> None:
+    """An index of a development build has no migration, and must be rebuilt."""
+    open_sqlite(tmp_path / "index.sqlite").close()
+    with closing(sqlite3.connect(tmp_path / "index.sqlite")) as connection, connection:
+        connection.execute("UPDATE alembic_version SET version_num = '0005'")
+    with pytest.raises(HistoryProblem) as raised:
+        open_sqlite(tmp_path / "index.sqlite")
+    assert "history rebuild" in raised.value.hint
 
 
 def test_newer_schema_is_rejected(tmp_path: Path, golden) -> None:

@@ -14,6 +14,7 @@ from history_builder import (
     RENAMED,
     START,
     all_results,
+    downgrade_schema,
     evidence_of,
     make_variant,
     open_test_history,
@@ -33,7 +34,6 @@ from meshkit_chaos.history.changed_invocation_tracking import changed_since
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.database import open_postgres
 from meshkit_chaos.history.index_reader import load_invocation
-from meshkit_chaos.history.optional_table_creation import OPTIONAL_TABLES
 from meshkit_chaos.history.result_import_and_storage import index_record
 from meshkit_chaos.history.run_invalidations import Mark
 from meshkit_chaos.history.storage_url_opener import open_history_at
@@ -180,25 +180,24 @@ def test_newer_schema_is_rejected(location: str) -> None:
         open_postgres(location)
 
 
-def test_unprivileged_user_can_use_an_older_index(location: str, tmp_path: Path) -> None:
-    """A user who cannot create tables works without the optional ones, and uses them once the owner has created them."""
+def test_only_the_owner_migrates_an_older_index(location: str, tmp_path: Path) -> None:
+    """A user who cannot create tables gets a hint, and can use the new tables once the owner has opened the history."""
     own = open_postgres(location)
     with own.writing() as connection:
-        for table in OPTIONAL_TABLES:
-            connection.exec_driver_sql(f"DROP TABLE {table.name}")
+        downgrade_schema(connection)
         for statement in (
             "DROP ROLE IF EXISTS few", "CREATE ROLE few LOGIN", "REVOKE CREATE ON SCHEMA public FROM PUBLIC",
             "GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO few",
             "GRANT USAGE ON ALL SEQUENCES IN SCHEMA public TO few",
         ):  # fmt: skip
             connection.exec_driver_sql(statement)
-    states = [write_results_dir(make_variant(evidence_of(RENAMED), number), tmp_path / f"out-{number}") for number in range(2)]
-    with open_history_at(location.replace("chaos@", "few@"), SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
-        history.add(states[0])
-        assert [one.was for one in all_results(history)] == [""]
-        open_postgres(location).close()
-        history.add(states[1])
-        assert [one.was for one in all_results(history)] == ["leader-crashed", ""]
+    unprivileged = location.replace("chaos@", "few@")
+    with pytest.raises(HistoryProblem, match="this user may not upgrade it"):
+        open_postgres(unprivileged)
+    open_postgres(location).close()
+    with open_history_at(unprivileged, SystemClock(), artifacts=str(tmp_path / "artifacts")) as history:
+        history.add(write_results_dir(evidence_of(RENAMED), tmp_path / "out"))
+        assert [result.was for result in all_results(history)] == ["leader-crashed"]
     with own.writing() as connection:
         connection.exec_driver_sql("DROP OWNED BY few")
         connection.exec_driver_sql("DROP ROLE few")

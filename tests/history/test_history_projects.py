@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -13,14 +11,12 @@ from in_process_cli import command, write_scenario_files
 from postgres_server import run_postgres
 
 from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA, Project, area_of, normalise_repository_url
-from unpacking import untar
 
 ROUTES = """version: 1
 project: %s
 channels: [{id: chat, webhook: {url: {env: NO_HOOK}, secret: {env: NO_HOOK}}}]
 routes: [{id: all, to: [chat]}]
 """
-EARLIER_RELEASE = "134b3bc6"
 
 
 @pytest.fixture(params=["folder", "file", pytest.param("postgresql", marks=pytest.mark.slow)])
@@ -184,38 +180,6 @@ def test_projects_share_a_remote(enter, tmp_path, remote):
         enter(project)
         assert command("history", "pull", place, "--history", "fresh").code == 0
         assert listed_commits("--history", "fresh") == [project]
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("shared")
-def test_records_of_an_earlier_release_belong_to_the_project_that_the_operator_names(enter, tmp_path):
-    """Records of an earlier release go to the project that the operator names, even after another project has joined."""
-    archive = subprocess.run(
-        ["git", "archive", EARLIER_RELEASE, "src"], cwd=Path(__file__).parents[2], capture_output=True, check=False
-    )
-    if archive.returncode:
-        pytest.skip(f"git has no {EARLIER_RELEASE} here: the checkout is shallow, or there is none")
-    (tmp_path / "src.tar").write_bytes(archive.stdout)
-    untar(tmp_path / "src.tar", tmp_path)
-
-    def earlier(*words):
-        variables = os.environ | {"PYTHONPATH": str(tmp_path / "src")}
-        subprocess.run([sys.executable, "-m", "meshkit_chaos", *words], env=variables, check=True, capture_output=True)
-
-    enter("alpha", name="alpha")
-    earlier("run", "--out", "old", "--subject", "commit=old")
-    earlier("history", "import", "old")
-    assert listed_commits() == ["old"]
-    assert command("history", "project", "alpha").code == 0
-    enter("beta", name="beta")
-    command("history", "import", run_for_commit("beta"))
-    assert command("history", "project", "beta").code == 4
-    enter("alpha")
-    earlier("history", "import", run_for_commit("new"))
-    earlier("history", "verify")
-    assert (listed_commits(), command("history", "verify").code) == (["new", "old"], 0)
-    enter("beta")
-    assert listed_commits() == ["beta"]
 
 
 @pytest.mark.parametrize(

@@ -9,45 +9,64 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from history_builder import downgrade_schema
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.database import open_sqlite
-from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory, open_read_only
+from meshkit_chaos.history.index_reader import IndexReader
 
 NOBODY = 65534
 
 
 @pytest.fixture
 def index() -> Iterator[Path]:
-    with tempfile.TemporaryDirectory(dir="/tmp") as folder:  # other users cannot access pytest's tmp_path
+    # Other users cannot access pytest's tmp_path. The name has characters that are special in a URI.
+    with tempfile.TemporaryDirectory(dir="/tmp", prefix="100% ü?mode=memory#") as folder:
         file = Path(folder) / "index.sqlite"
         open_sqlite(file).close()
-        file.chmod(0o444)
-        file.parent.chmod(0o555)
         yield file
 
 
 @contextlib.contextmanager
-def open_as_unprivileged_user(index: Path) -> Iterator[ReadOnlyHistory | None]:
+def without_write_access(index: Path) -> Iterator[None]:
+    index.chmod(0o444)
+    index.parent.chmod(0o555)
     user = os.geteuid()
-    with contextlib.ExitStack() as held:
-        os.seteuid(user or NOBODY)
-        try:
-            history = held.enter_context(open_read_only(index, FolderStore(index.parent)))
-        finally:
-            os.seteuid(user)
-        yield history
+    os.seteuid(user or NOBODY)
+    try:
+        yield
+    finally:
+        os.seteuid(user)
 
 
 def test_read_only_history_can_be_read(index: Path) -> None:
     """The history can be read, although SQLite cannot create its lock files there."""
-    with open_as_unprivileged_user(index) as history:
-        assert history is not None
-        assert history.invocations() == ()
+    with without_write_access(index):
+        assert IndexReader(open_sqlite(index)).invocations() == ()
 
 
 def test_read_during_a_write_is_rejected(index: Path) -> None:
-    """If the file changes during a read without locks, the result could mix two states, so it is an error."""
-    with pytest.raises(HistoryProblem, match="changed while it was being read"), open_as_unprivileged_user(index):
+    """If the file changes during a read without locks, the result could mix two states. A later read sees the change."""
+    with without_write_access(index):
+        database = open_sqlite(index)
+    before = database.state()
+    with pytest.raises(HistoryProblem, match="changed while it was being read"), database.reading():
         os.utime(index, ns=(0, 0))
+    assert database.state() != before
+    assert IndexReader(database).invocations() == ()
+    database.close()
+
+
+def test_older_read_only_history_is_rejected_with_a_hint(index: Path) -> None:
+    """An older index cannot be migrated in place, but a copy can."""
+    database = open_sqlite(index)
+    with database.writing() as connection:
+        downgrade_schema(connection)
+    database.close()
+    copy = index.parent / "writable" / index.name
+    copy.parent.mkdir()
+    copy.write_bytes(index.read_bytes())
+    open_sqlite(copy).close()  # also imports the migrations, which the other user may be unable to read
+    with without_write_access(index), pytest.raises(HistoryProblem, match="may not upgrade it") as raised:
+        open_sqlite(index)
+    assert "copy its directory" in raised.value.hint

@@ -47,16 +47,6 @@ def test_last_and_labelled_bundles_are_kept(history):
     assert prune("--keep-last=1", "--keep-subject=version") == going
 
 
-def test_bundles_of_a_baseline_are_kept_on_request(history):
-    """Only ``--policy`` keeps them, because the gate reads their records."""
-    release, other = add(history, 400, branch="main"), add(history, 401, branch="other")
-    requirements = "requirements: [{id: a, scenarios: [leader-killed]}]"
-    Path("chaos-gate.yaml").write_text(
-        f"version: 1\nmatch: commit\n{requirements}\nregression: {{baseline: {{subject: {{branch: main}}}}}}"
-    )
-    assert (prune(), prune("--policy=chaos-gate.yaml")) == ({release, other}, {other})
-
-
 @pytest.mark.parametrize("remote", ["share", "git:share.git"])
 def test_dropped_bundles_keep_their_results_and_do_not_return(history, remote):
     """Results survive a prune, a rebuild and a pull, and neither a push nor a pull brings the bundles back."""

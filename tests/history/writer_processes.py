@@ -28,17 +28,15 @@ def write_distinct_results(folder: Path, count: int) -> list[Path]:
     return [write_results_dir(make_variant(whole, number), folder / f"{number:04d}") for number in range(count)]
 
 
-def start_writer(
-    location: str, artifacts: Path, outs: Sequence[Path], *, threads: int, source: Path | None = None
-) -> subprocess.Popen[bytes]:
-    """Start a process that imports ``outs``, optionally with the version whose code is in ``source``.
+def start_writer(location: str, artifacts: Path, outs: Sequence[Path], *, threads: int) -> subprocess.Popen[bytes]:
+    """Start a process that imports ``outs``.
 
     Its temporary directory is inside the test's own, so whatever a killed process leaves behind is cleaned up.
     """
     arguments = [location, str(artifacts), str(threads), *map(str, outs)]
     return subprocess.Popen(
         [sys.executable, __file__, *arguments],
-        env={**os.environ, "TMPDIR": str(outs[0].parent), **({"PYTHONPATH": str(source)} if source else {})},
+        env={**os.environ, "TMPDIR": str(outs[0].parent)},
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         start_new_session=True,

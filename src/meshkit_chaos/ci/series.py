@@ -24,7 +24,7 @@ from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
 from meshkit_chaos.gate.scenario_definition_types import Place
 from meshkit_chaos.gate.sources import open_sources
 from meshkit_chaos.git import cached_git_queries
-from meshkit_chaos.history.project_store_opener import read_history
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import load_scenarios_alone, read_document
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
@@ -51,7 +51,7 @@ def write_series(job: TrustedJob) -> None:
         return
     policy = read_policy(job.project.policy_file, job.ref)
     subject = Subject(pairs={"commit": commit} | ({"branch": branch} if branch else {}))
-    with read_history(job.history, artifacts=job.artifacts) as history:
+    with open_history(job.history, artifacts=job.artifacts) as history:
         series = find_open_series(open_sources(history, history, policy, subject, now=SystemClock().wall_ns(), ref=job.ref))
     for one in series:
         logger.info(f"{one.scenario} failed recently, and needs {format_count(one.runs, 'more passing run')} {one.place}")

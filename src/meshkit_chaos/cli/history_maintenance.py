@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import getpass
-from pathlib import Path
 
 import click
 
@@ -12,7 +11,6 @@ from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
 from meshkit_chaos.cli.project_defaults import is_given
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.execution.report_file_writer import render_reports
-from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.shared_history import find_shared_history
 from meshkit_chaos.history.operations import prune_results
 from meshkit_chaos.history.project_store_opener import open_history
@@ -129,9 +127,6 @@ def repair_command(remote: str | None, history: str, artifacts: str | None, form
     multiple=True,
     help="Keep the bundles that were recorded with this `run --subject` label, such as branch=main. Can be repeated.",
 )
-@click.option(
-    "--policy", type=click.Path(path_type=Path), help="Keep the bundles that have the labels of this policy's baseline."
-)
 @click.option("--yes", is_flag=True, help="Delete the bundles. Without this option, the command only lists them.")
 @FORMAT
 def prune_command(
@@ -144,7 +139,6 @@ def prune_command(
     keep_last: int,
     keep_logs: str,
     keep_subject: tuple[str, ...],
-    policy: Path | None,
     yes: bool,
     form: str,
 ) -> int:
@@ -153,13 +147,11 @@ def prune_command(
     Verdicts, measurements and gate decisions are kept for ever. A later push or pull does not restore a dropped bundle. In
     a git branch, the earlier commits still have the files.
     """
-    regression = read_policy(policy, None).regression if policy else None
     rules = RetentionRules(
         keep=parse_duration_option(keep, option="--keep"),
         keep_failing=parse_duration_option(keep_failing, option="--keep-failing"),
         keep_logs=parse_duration_option(keep_logs, option="--keep-logs"),
         keep_last=keep_last,
-        baseline=regression.baseline.subject if regression else None,
         keep_subjects={key: value for key, _, value in (text.partition("=") for text in keep_subject)},
     )
     with open_history(history, artifacts=artifacts, make=bool(remote)) as opened:

@@ -33,8 +33,7 @@ from meshkit_chaos.git import cached_git_queries
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.data_model import HistoryReader
 from meshkit_chaos.history.file_store import Store
-from meshkit_chaos.history.project_store_opener import read_history
-from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
+from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
@@ -69,7 +68,7 @@ class Gate(Struct, frozen=True, kw_only=True):
     @cached_git_queries()
     def decide(
         self,
-        history: History | ReadOnlyHistory,
+        history: History,
         reader: HistoryReader,
         policy: Policy,
         subject: Subject,
@@ -134,9 +133,8 @@ def check_release(
         option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
         raise UsageError(f"the policy has `match: {policy.match}`, so {option} is required", hint=f"add {option}")
     problem = remote and pull_shared_history(remote, policy, subject, history=history, artifacts=artifacts)
-    with read_history(history, artifacts=artifacts) as opened:
-        if not isinstance(opened, ReadOnlyHistory):  # a plain history is always the first project
-            reject_renamed_repository(history, artifacts=artifacts)
+    with open_history(history, artifacts=artifacts) as opened:
+        reject_renamed_repository(history, artifacts=artifacts)
         if tested:
             digests = last_tested_digests(opened, full_hash(subject.commit, Path()) or subject.commit)
             subject = structs.replace(subject, digests=digests, are_digests_inferred=True)

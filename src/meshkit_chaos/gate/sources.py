@@ -23,7 +23,6 @@ from meshkit_chaos.history.data_model import HistoryReader, PastScenario, Result
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.history.scenario_renames import related_ids
-from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 from meshkit_chaos.history.timeline import commit_hash_of, short_branch
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration
@@ -246,7 +245,7 @@ class Sources:
 
 
 def open_sources(
-    history: History | ReadOnlyHistory, reader: HistoryReader, policy: Policy, subject: Subject, *, now: int, ref: str | None
+    history: History, reader: HistoryReader, policy: Policy, subject: Subject, *, now: int, ref: str | None
 ) -> Sources:
     """Return the sources in a history, read through ``reader``, and in the repository that has the policy's ``ref``."""
     checkout = Checkout.containing(Path(policy.folder) if ref else Path())
@@ -260,7 +259,7 @@ def open_sources(
 
 
 def build_retirement_check(
-    history: History | ReadOnlyHistory, reader: HistoryReader, policy: Policy | None, ref: str | None
+    history: History, reader: HistoryReader, policy: Policy | None, ref: str | None
 ) -> Callable[[str, str], bool]:
     """Return a check of whether a branch, named second, no longer has a scenario that the history knows."""
     rules, ref = (policy, ref) if policy else (Policy(path="", digest="", requirements=()), None)

@@ -6,22 +6,22 @@ import tempfile
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
 from meshkit_chaos.campaign.invocation_event_log import read_invocation_log
+from meshkit_chaos.campaign.result_loader import Results, read_results, require_fault_plugins
 from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.damaged_results import restore_failures
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.evidence_archives import REPAIR_HINT, is_ulid, pack_bundle, unpack_bundle, write_evidence
 from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG, Evidence
 from meshkit_chaos.history.invocation_records import InvocationRecord
 from meshkit_chaos.history.recorded_scenarios import read_recorded_scenarios
+from meshkit_chaos.history.result_to_stored_values import to_history_values
 from meshkit_chaos.json_codec import encode, to_plain_data
 from meshkit_chaos.run_journal import events as ev
-
-if TYPE_CHECKING:
-    from meshkit_chaos.campaign.result_loader import Results
 
 DocumentRenderer = Callable[["Results"], Mapping[str, bytes]]
 
@@ -61,10 +61,6 @@ def evaluate_evidence(
 
     Raises JournalDamaged or HistoryProblem.
     """
-    from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins  # noqa: PLC0415  # readers need no evaluator
-    from meshkit_chaos.history.damaged_results import restore_failures  # noqa: PLC0415  # as above
-    from meshkit_chaos.history.result_to_stored_values import to_history_values  # noqa: PLC0415  # as above
-
     with tempfile.TemporaryDirectory(prefix="meshkit-chaos-") as folder:
         write_evidence(evidence, Path(folder))
         results = read_results(Path(folder))

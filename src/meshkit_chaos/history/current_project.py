@@ -6,8 +6,10 @@ import os
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.git import directory_in_repository, git_output
 from meshkit_chaos.history.project_identity_and_namespaces import PROJECT_VARIABLE, Project, normalise_repository_url
 from meshkit_chaos.project.lookup import current_project
+from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 
 PLACEHOLDER_NAME: Final = "the mesh"
 """The project name that ``notify init`` writes if it finds no better one. It does not identify a project."""
@@ -19,8 +21,6 @@ def detect_project(routes_project: str | None = None) -> Project:
     An environment variable can name it. Otherwise it is identified by the name in the project file or the routes file, and by
     the git remote ``origin``. ``routes_project`` is the name in the routes file, if the caller has already read it.
     """
-    from meshkit_chaos.git import directory_in_repository  # noqa: PLC0415  # starts git
-
     if name := os.environ.get(PROJECT_VARIABLE, "").strip():
         return Project(name=name)
     settings = current_project()
@@ -32,8 +32,6 @@ def detect_project(routes_project: str | None = None) -> Project:
 
 def origin_repository(folder: Path) -> str:
     """Return the repository name from the git remote ``origin`` in ``folder``, or an empty string."""
-    from meshkit_chaos.git import git_output  # noqa: PLC0415  # starts git
-
     return normalise_repository_url(git_output(folder, "config", "--get", "remote.origin.url"))
 
 
@@ -46,8 +44,6 @@ def _read_project_name(file: Path) -> str:
         data = file.read_bytes()
     except OSError:
         return ""
-    from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml  # noqa: PLC0415  # start-up time
-
     root = parse_yaml(data, path=str(file)).root
     name = root.data.get("project") if root is not None and isinstance(root.data, dict) else None
     return name.strip() if isinstance(name, str) else ""

@@ -24,13 +24,12 @@ from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import optional_table_creation
 from meshkit_chaos.history.change_tracking_triggers import create_change_triggers
 from meshkit_chaos.history.index_tables import metadata
 from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry, one_timeout
-from meshkit_chaos.history.postgres_connection_check import replace_dead_connections
-from meshkit_chaos.history.schema_compatibility_checks import SCHEMA_VERSION
 
+SCHEMA_VERSION: Final = "0007"
+"""The newest migration."""
 _BUSY_TIMEOUT_MS: Final = 60_000
 _WAL_RETRY_S: Final = 0.01
 _WRITE_OPTION: Final = "meshkit_chaos_writes"
@@ -49,6 +48,8 @@ _HAS_VERSION: Final = {
 }
 _TRANSIENT_CODES: Final = ("08", "25P03", "53300", "57P01", "57P02", "57P03")
 """PostgreSQL's codes for a lost connection, too many connections, and a server that stops or starts."""
+_DENIED_CODES: Final = ("25006", "42501")
+"""PostgreSQL's codes for a read-only transaction and for a missing privilege."""
 _PERMANENT_ERROR_WORDS: Final = ("authentication", "password", "pg_hba", "does not exist", "permission denied", "certificate")
 """Words in a connection error, which has no code, that show that retrying will not help."""
 
@@ -66,18 +67,19 @@ class Database:
     """An open history database with the newest schema.
 
     ``name`` is its location for messages, without a password. ``retry`` is the policy for callers whose transactions can be
-    repeated.
+    repeated. ``unlocked``: the database is a SQLite file that is read without locks.
     """
 
-    def __init__(self, engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> None:
+    def __init__(self, engine: Engine, *, name: str, retry: Retry = NO_RETRY, unlocked: bool = False) -> None:
         self._engine = engine
+        self._unlocked = unlocked
         self.retry = retry
         self.name = name
         self._read_only = False
         self._watch_lock = threading.Lock()
         self._watch: Connection | None = None
         self._watch_count = 0
-        self._file: tuple[int, int] | None = None
+        self._file: tuple[int, int, int] | None = None
 
     @property
     def is_sqlite(self) -> bool:
@@ -105,8 +107,23 @@ class Database:
         """
         level = "REPEATABLE READ" if snapshot or self._read_only else "AUTOCOMMIT"
         options = {} if self.is_sqlite else {"isolation_level": level}
-        with self._translate_errors(), self._engine.connect().execution_options(**options) as connection, connection.begin():
+        with (
+            self._reject_unlocked_change(),
+            self._translate_errors(),
+            self._engine.connect().execution_options(**options) as connection,
+            connection.begin(),
+        ):
             yield connection
+
+    @contextlib.contextmanager
+    def _reject_unlocked_change(self) -> Iterator[None]:
+        """Raise HistoryProblem if the file changes during a read without locks, which could then mix two states."""
+        before = self._unlocked and self._stat().st_mtime_ns
+        try:
+            yield
+        finally:
+            if self._unlocked and self._stat().st_mtime_ns != before:
+                raise HistoryProblem(f"the history in {self.name} changed while it was being read", hint="try again")
 
     @contextlib.contextmanager
     def writing(self) -> Iterator[Connection]:
@@ -142,16 +159,19 @@ class Database:
         """Drop all connections if the SQLite file was replaced, because they would keep reading the old file."""
         if not self.is_sqlite:
             return
-        try:
-            found = Path(self.name).stat()
-        except OSError as error:
-            problem = f"the history in {self.name} no longer exists: {error.strerror}"
-            raise HistoryProblem(problem, hint="restore it, or recreate it with `meshkit-chaos history rebuild`") from error
-        file = found.st_dev, found.st_ino
+        found = self._stat()
+        file = found.st_dev, found.st_ino, found.st_mtime_ns if self._unlocked else 0  # without locks, SQLite sees no change
         if file != self._file:
             self._close_watch_connection()
             self._engine.dispose()
             self._file = file
+
+    def _stat(self) -> os.stat_result:
+        try:
+            return Path(self.name).stat()
+        except OSError as error:
+            problem = f"the history in {self.name} no longer exists: {error.strerror}"
+            raise HistoryProblem(problem, hint="restore it, or recreate it with `meshkit-chaos history rebuild`") from error
 
     def _query_change_token(self) -> str:
         """Query a token that changes whenever the database's data does, on a connection that is kept for this purpose.
@@ -196,10 +216,23 @@ def database_ns(connection: Connection) -> int:
 
 def open_sqlite(path: Path) -> Database:
     """Open a SQLite history database, creating the file if necessary. Raises HistoryProblem."""
-    engine = sa.create_engine(URL.create("sqlite", database=str(path)), connect_args={"timeout": _BUSY_TIMEOUT_MS / 1000})
-    event.listen(engine, "connect", _prepare_sqlite)
-    event.listen(engine, "begin", _begin_sqlite)
-    return _open_and_migrate(engine, name=str(path))
+    if unlocked := _cannot_be_locked(path):
+        immutable = URL.create("sqlite", database=path.resolve().as_uri(), query={"uri": "true", "immutable": "1"})
+        engine = sa.create_engine(immutable, poolclass=sa.NullPool)  # a reused connection would keep outdated pages
+    else:
+        engine = sa.create_engine(URL.create("sqlite", database=str(path)), connect_args={"timeout": _BUSY_TIMEOUT_MS / 1000})
+        event.listen(engine, "connect", _prepare_sqlite)
+        event.listen(engine, "begin", _begin_sqlite)
+    return _migrated(Database(engine, name=str(path), unlocked=unlocked))
+
+
+def _cannot_be_locked(path: Path) -> bool:
+    """Return whether a SQLite file is readable, but the lock files beside it neither exist nor can be created."""
+    return (
+        os.access(path, os.R_OK, effective_ids=True)
+        and not os.access(path.resolve().parent, os.W_OK, effective_ids=True)
+        and not Path(f"{path.resolve()}-wal").exists()
+    )
 
 
 def open_postgres(url: str, *, retry: Retry = NO_RETRY, area: str = "") -> Database:
@@ -220,8 +253,9 @@ def open_postgres(url: str, *, retry: Retry = NO_RETRY, area: str = "") -> Datab
     except (SQLAlchemyError, ValueError) as error:
         raise HistoryProblem("the URL of the history is invalid", hint="for example, postgresql://host/database") from error
     timeout = {} if "connect_timeout" in where.query or os.environ.get("PGCONNECT_TIMEOUT") else {"connect_timeout": 30}
-    engine = sa.create_engine(where, connect_args=timeout, isolation_level="READ COMMITTED", use_native_hstore=False)
-    replace_dead_connections(engine, SystemClock())
+    engine = sa.create_engine(
+        where, connect_args=timeout, isolation_level="READ COMMITTED", use_native_hstore=False, pool_pre_ping=True
+    )
     shown = where.difference_update_query(["password", "sslpassword"])
     name = shown.render_as_string(hide_password=True).replace("+psycopg", "", 1)
     if area:
@@ -231,7 +265,7 @@ def open_postgres(url: str, *, retry: Retry = NO_RETRY, area: str = "") -> Datab
             engine.dispose()
         options = f"{where.query.get('options', '')} -csearch_path={schema}".strip()
         return open_postgres(where.update_query_dict({"options": options}).render_as_string(hide_password=False), retry=retry)
-    return _open_and_migrate(engine, name=name, retry=retry)
+    return _migrated(Database(engine, name=name, retry=retry))
 
 
 def _ensure_project_schema(database: Database, area: str) -> str:
@@ -251,11 +285,10 @@ def _ensure_project_schema(database: Database, area: str) -> str:
     return schema
 
 
-def _open_and_migrate(engine: Engine, *, name: str, retry: Retry = NO_RETRY) -> Database:
-    """Open a history database on a SQLAlchemy engine and upgrade it to the newest schema. Raises HistoryProblem."""
-    database = Database(engine, name=name, retry=retry)
+def _migrated(database: Database) -> Database:
+    """Upgrade a database to the newest schema. Closes it and raises HistoryProblem on failure."""
     try:
-        retry(one_timeout(name)(_migrate), database)
+        database.retry(one_timeout(database.name)(_migrate), database)
     except HistoryProblem:
         database.close()
         raise
@@ -324,18 +357,35 @@ def _begin_sqlite(connection: Connection) -> None:
 
 
 def _migrate(database: Database) -> None:
-    """Upgrade the database to the newest schema, and create missing optional tables if possible."""
     with database.reading(snapshot=False) as connection:
         found = _schema_version(connection)
-        lacking = found == SCHEMA_VERSION and optional_table_creation.can_create_missing(connection)
-    if found != SCHEMA_VERSION:
+    if found == SCHEMA_VERSION:
+        return
+    if found is not None and found > SCHEMA_VERSION:
+        raise HistoryProblem(
+            f"the history in {database.name} has schema version {found}, but this version supports only up to {SCHEMA_VERSION}",
+            hint="it was written by a newer meshkit-chaos: upgrade, or use another --history",
+        )
+    try:
         with _migration_transaction(database) as connection:
-            found = _schema_version(connection)  # another process may have migrated it
-            if found != SCHEMA_VERSION:
-                _upgrade(connection, found, name=database.name)
-    elif lacking:
-        with contextlib.suppress(HistoryProblem), _migration_transaction(database) as connection:  # reading works without them
-            optional_table_creation.create_missing(connection)
+            if _schema_version(connection) != SCHEMA_VERSION:  # another process may have migrated it
+                _upgrade(connection, name=database.name)
+    except HistoryProblem as problem:
+        if found is None or not _is_denied(problem.__cause__):
+            raise
+        raise HistoryProblem(
+            f"the history in {database.name} has schema version {found}, and this user may not upgrade it to {SCHEMA_VERSION}",
+            hint="run `meshkit-chaos history list` once as its owner"
+            + (", or copy its directory to a place where you can write" if database.is_sqlite else ""),
+        ) from problem
+
+
+def _is_denied(error: BaseException | None) -> bool:
+    """Return whether a database error means that the database is read-only, or that the user lacks a privilege."""
+    cause = getattr(error, "orig", None)
+    if isinstance(cause, sqlite3.Error):
+        return cause.sqlite_errorname.startswith("SQLITE_READONLY")
+    return getattr(cause, "sqlstate", "") in _DENIED_CODES
 
 
 @contextlib.contextmanager
@@ -354,29 +404,20 @@ def _schema_version(connection: Connection) -> str | None:
     return connection.exec_driver_sql("SELECT version_num FROM alembic_version").scalar()
 
 
-def _upgrade(connection: Connection, version: str | None, *, name: str) -> None:
-    """Create or migrate the tables from the given schema version. Raises HistoryProblem if that version is too new."""
-    if version in optional_table_creation.UNRELEASED_SCHEMAS:
-        optional_table_creation.convert_unreleased_schema(connection, version)
-        return
-    if version is None and not sa.inspect(connection).get_table_names():
+def _upgrade(connection: Connection, *, name: str) -> None:
+    """Create or migrate the tables. Raises HistoryProblem if no migration starts at their version."""
+    if not sa.inspect(connection).get_table_names():
         _create_schema(connection)
         return
-    from alembic import command  # noqa: PLC0415  # only needed for a migration
-    from alembic.config import Config  # noqa: PLC0415  # as above
-    from alembic.script import ScriptDirectory  # noqa: PLC0415  # as above
+    from alembic import command, config, util  # noqa: PLC0415  # takes 0.2 s, and is needed once in a history's life
 
-    config = Config()
-    config.set_main_option("script_location", str(Path(__file__).with_name("migrations")).replace("%", "%%"))
-    known = {script.revision for script in ScriptDirectory.from_config(config).walk_revisions()}
-    if version is not None and version not in known:
-        raise HistoryProblem(
-            f"the history in {name} has schema version {version}, but this version supports only up to {SCHEMA_VERSION}",
-            hint="it was written by a newer meshkit-chaos: upgrade, or use another --history",
-        )
-    config.attributes["connection"] = connection
-    command.upgrade(config, "head")
-    optional_table_creation.create_missing(connection)
+    settings = config.Config(attributes={"connection": connection})
+    settings.set_main_option("script_location", str(Path(__file__).with_name("migrations")).replace("%", "%%"))
+    try:
+        command.upgrade(settings, "head")
+    except util.CommandError as error:
+        hint = "to recreate the index, move it away and run `meshkit-chaos history rebuild`"
+        raise HistoryProblem(f"the history in {name} cannot be upgraded: {error}", hint=hint) from error
 
 
 def _create_schema(connection: Connection) -> None:

@@ -7,15 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
-from typing import Final
+from typing import Any, Final
 
 import sqlalchemy as sa
 from msgspec import structs
 from sqlalchemy.engine import Connection
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import batch_writes, optional_table_creation, portable_sql_execution
 from meshkit_chaos.history import index_tables as t
+from meshkit_chaos.history import sql
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.database import NOW_QUERIES
 from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, delivery_from_row
@@ -24,17 +24,20 @@ from meshkit_chaos.history.row_mapping import invocation_row, objective_rows, re
 from meshkit_chaos.history.run_invalidations import Mark
 from meshkit_chaos.json_codec import encode
 
+_RowsByTable = dict[sa.Table, list[dict[str, Any]]]
+"""Rows by table. Each table comes after those that it references."""
+
 
 def lock(connection: Connection, key: str) -> None:
     """Take an exclusive advisory lock on ``key`` until the transaction ends. Does nothing on SQLite."""
     if connection.dialect.name == "postgresql":
-        portable_sql_execution.execute(connection, "SELECT pg_advisory_xact_lock(hashtextextended(:what, 0))", what=key)
+        sql.execute(connection, "SELECT pg_advisory_xact_lock(hashtextextended(:what, 0))", what=key)
 
 
 def _lock_shared(connection: Connection, key: str) -> None:
     """Take a shared advisory lock on ``key`` until the transaction ends. Does nothing on SQLite."""
     if connection.dialect.name == "postgresql":
-        portable_sql_execution.execute(connection, "SELECT pg_advisory_xact_lock_shared(hashtextextended(:what, 0))", what=key)
+        sql.execute(connection, "SELECT pg_advisory_xact_lock_shared(hashtextextended(:what, 0))", what=key)
 
 
 def lock_files_shared(connection: Connection) -> None:
@@ -54,15 +57,13 @@ def lock_invocation(connection: Connection, invocation: str) -> None:
     if connection.dialect.name == "postgresql":
         locks = """SELECT pg_advisory_xact_lock_shared(hashtextextended(:files, 0)),
             pg_advisory_xact_lock_shared(hashtextextended(:marks, 0)), pg_advisory_xact_lock(hashtextextended(:name, 0))"""
-        portable_sql_execution.execute(connection, locks, files=_FILES_LOCK, marks=_MARKS_LOCK, name=invocation)
+        sql.execute(connection, locks, files=_FILES_LOCK, marks=_MARKS_LOCK, name=invocation)
 
 
 def lock_outbox(connection: Connection) -> int:
     """Lock the outbox of queued notifications until the transaction ends, and return the database's time then, in ns."""
     locked = " FROM pg_advisory_xact_lock(hashtextextended(:what, 0))" if connection.dialect.name == "postgresql" else ""
-    return int(
-        portable_sql_execution.execute(connection, NOW_QUERIES[connection.dialect.name] + locked, what="outbox").scalar_one()
-    )
+    return int(sql.execute(connection, NOW_QUERIES[connection.dialect.name] + locked, what="outbox").scalar_one())
 
 
 def lock_files_exclusive(connection: Connection) -> None:
@@ -93,9 +94,7 @@ _MARKS_LOCK: Final = "marks of runs"
 
 def bundle_of(connection: Connection, invocation: str) -> str | None:
     """Return the file name of the evidence archive from which an invocation was indexed, or None if it is unknown."""
-    return portable_sql_execution.execute(
-        connection, "SELECT bundle FROM invocations WHERE invocation = :name", name=invocation
-    ).scalar()
+    return sql.execute(connection, "SELECT bundle FROM invocations WHERE invocation = :name", name=invocation).scalar()
 
 
 def put_invocation(
@@ -114,34 +113,33 @@ def put_invocation(
     name, runs = invocation.invocation, [run for one in scenarios for run in one.runs]
     delete_invocation(connection, name)
     _reject_duplicate_runs(connection, [run.run for run in runs])
-    rows: batch_writes.RowsByTable = {
+    rows: _RowsByTable = {
         t.invocations: [invocation_row(invocation, bundle=bundle)],
         t.subjects: [{"invocation": name, "key": key, "value": value} for key, value in invocation.subject.items()],
         t.artifacts: [{"invocation": name, "name": key, "digest": of, "size": size} for key, (of, size) in documents.items()],
         t.results: [result_row(one, position=position) for position, one in enumerate(scenarios)],
     }
-    batch_writes.insert(connection, rows | _optional_table_rows(connection, name, scenarios))
-    numbered = portable_sql_execution.fetch_rows(
-        connection, "SELECT scenario, result FROM results WHERE invocation = :name", name=name
-    )
+    _insert(connection, rows | _detail_rows(name, scenarios))
+    numbered = sql.fetch_rows(connection, "SELECT scenario, result FROM results WHERE invocation = :name", name=name)
     result = {row["scenario"]: row["result"] for row in numbered}
     rows = {
         t.runs: [run_row(run, result=result[one.scenario]) for one in scenarios for run in one.runs],
         t.objectives: [row for run in runs for row in objective_rows(run)],
     }
-    batch_writes.insert(connection, rows)
+    _insert(connection, rows)
     apply_marks(connection, [run.run for run in runs])
 
 
-def _optional_table_rows(
-    connection: Connection, invocation: str, scenarios: Sequence[PastScenario]
-) -> batch_writes.RowsByTable:
-    """Return an invocation's rows for the index's optional tables.
+def _insert(connection: Connection, rows_by_table: _RowsByTable) -> None:
+    for table, rows in rows_by_table.items():
+        if rows:  # an empty list would insert one row of defaults
+            connection.execute(sa.insert(table), rows)
 
-    Tables that this database user cannot write are left out.
-    """
+
+def _detail_rows(invocation: str, scenarios: Sequence[PastScenario]) -> _RowsByTable:
+    """Return an invocation's rows for the tables that add details to its results and runs."""
     with_offset = [run for one in scenarios for run in one.runs if run.moment is not None]
-    rows: batch_writes.RowsByTable = {
+    return {
         t.former_names: [{"invocation": invocation, "scenario": one.scenario, "was": one.was} for one in scenarios if one.was],
         t.strikes: [
             {"run": run.run, "invocation": invocation, "moment": run.moment, "spread": run.spread} for run in with_offset
@@ -156,13 +154,12 @@ def _optional_table_rows(
             {"invocation": invocation, "scenario": one.scenario, "context": encode(one.context).decode()} for one in scenarios
         ],
     }
-    return {table: new for table, new in rows.items() if new and optional_table_creation.is_writable(connection, table)}
 
 
 def _reject_duplicate_runs(connection: Connection, runs: Collection[str]) -> None:
     """Raise HistoryProblem if any of these runs already belongs to another invocation."""
     query = "SELECT run, (SELECT invocation FROM results WHERE result = runs.result) FROM runs WHERE run IN :runs"
-    for run, invocation in portable_sql_execution.execute(connection, query, runs=runs).all():
+    for run, invocation in sql.execute(connection, query, runs=runs).all():
         raise HistoryProblem(
             f"the run {run} already belongs to the invocation {invocation}",
             hint="a run belongs to only one invocation, so one of the two results directories was assembled by hand",
@@ -171,22 +168,18 @@ def _reject_duplicate_runs(connection: Connection, runs: Collection[str]) -> Non
 
 def _delete_rows(connection: Connection, table: sa.Table, invocation: str) -> bool:
     """Delete an invocation's rows from one table, and return whether there were any."""
-    statement = f"DELETE FROM {table.name} WHERE invocation = :name"  # noqa: S608  # constant name
-    return portable_sql_execution.execute(connection, statement, name=invocation).rowcount > 0
+    return connection.execute(sa.delete(table).where(table.c.invocation == invocation)).rowcount > 0
 
 
 def delete_invocation(connection: Connection, invocation: str) -> None:
     """Delete an invocation from the index, with all rows that depend on it."""
-    tables = [*(table for table in _DEPENDENT_TABLES if optional_table_creation.is_writable(connection, table)), t.invocations]
-    batch_writes.delete(connection, tables, invocation=invocation)
-
-
-_DEPENDENT_TABLES: Final = (t.former_names, t.strikes, t.contexts, t.run_details)
+    for table in (t.former_names, t.strikes, t.contexts, t.run_details, t.invocations):  # foreign keys cascade to the others
+        _delete_rows(connection, table, invocation)
 
 
 def unprune(connection: Connection, invocation: str) -> None:
     """Remove the record that an invocation was pruned, because a user imported it again."""
-    if _delete_rows(connection, t.pruned, invocation) and optional_table_creation.is_writable(connection, t.pruned_failures):
+    if _delete_rows(connection, t.pruned, invocation):
         _delete_rows(connection, t.pruned_failures, invocation)
 
 
@@ -223,11 +216,7 @@ def apply_marks(connection: Connection, runs: Collection[str]) -> None:
     Each scenario result that contains an invalid run is flagged as invalidated.
     """
     query = "SELECT run, counts, reason FROM marks WHERE run IN :runs ORDER BY at, mark"
-    newest = {
-        mark["run"]: mark
-        for batch in batches(list(runs))
-        for mark in portable_sql_execution.fetch_rows(connection, query, runs=batch)
-    }
+    newest = {mark["run"]: mark for batch in batches(list(runs)) for mark in sql.fetch_rows(connection, query, runs=batch)}
     for run, mark in newest.items():
         reason = "" if mark["counts"] else mark["reason"]
         connection.execute(sa.update(t.runs).where(t.runs.c.run == run).values(invalidated=reason))

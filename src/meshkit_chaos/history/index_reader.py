@@ -7,10 +7,11 @@ import json
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any, Final, Protocol
 
-from meshkit_chaos.history import portable_sql_execution, schema_compatibility_checks
+from sqlalchemy.engine import Connection
+
+from meshkit_chaos.history import sql
 from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, delivery_from_row
-from meshkit_chaos.history.portable_sql_execution import AnyConnection
 from meshkit_chaos.history.result_queries import batches, load_full_results, select_invocation_rows, select_result_rows
 from meshkit_chaos.history.row_mapping import invocation_from_row, result_from_row
 from meshkit_chaos.json_codec import convert
@@ -23,7 +24,7 @@ SIMULATED_BINARIES: Final = f'%:"{SIMULATED}"%'
 class ConnectionSource(Protocol):
     """A source of connections for reading: a database, or an open transaction."""
 
-    def reading(self) -> contextlib.AbstractContextManager[AnyConnection]:
+    def reading(self) -> contextlib.AbstractContextManager[Connection]:
         """Return a context manager that provides a connection for reading."""
         ...
 
@@ -31,11 +32,11 @@ class ConnectionSource(Protocol):
 class OpenTransaction:
     """A connection source that reuses the caller's transaction, and so sees its uncommitted writes."""
 
-    def __init__(self, connection: AnyConnection) -> None:
+    def __init__(self, connection: Connection) -> None:
         self._connection = connection
 
     @contextlib.contextmanager
-    def reading(self) -> Iterator[AnyConnection]:
+    def reading(self) -> Iterator[Connection]:
         """Provide the connection of the caller's transaction."""
         yield self._connection
 
@@ -61,19 +62,13 @@ class IndexReader(HistoryReader):
         limits = ["TRUE", *(text for text, at in (("at >= :since", since), ("at < :before", before)) if at is not None)]
         query = f"SELECT * FROM invocations WHERE {' AND '.join(limits)} ORDER BY at DESC, invocation DESC"  # noqa: S608  # constants
         with self._database.reading() as connection:
-            return tuple(
-                map(invocation_from_row, portable_sql_execution.fetch_rows(connection, query, since=since, before=before))
-            )
+            return tuple(map(invocation_from_row, sql.fetch_rows(connection, query, since=since, before=before)))
 
     def pruned_failures(self) -> tuple[PastScenario, ...]:
         """Return the failed results whose evidence was pruned from the history, newest first."""
         query = "SELECT pruned_failures.failures FROM pruned_failures JOIN pruned USING (invocation)"
         with self._database.reading() as connection:
-            kept = (
-                portable_sql_execution.fetch_column(connection, query)
-                if schema_compatibility_checks.is_readable(connection, "pruned_failures")
-                else []
-            )
+            kept = sql.fetch_column(connection, query)
             found = [one for encoded in kept for one in convert(json.loads(encoded), tuple[PastScenario, ...])]
         return tuple(sorted(found, key=lambda one: (one.at, one.invocation), reverse=True))
 
@@ -81,7 +76,7 @@ class IndexReader(HistoryReader):
         """Return the ids of the invocations that deployed a binary."""
         query = "SELECT DISTINCT results.invocation FROM results JOIN runs USING (result) WHERE binaries LIKE :digest"
         with self._database.reading() as connection:
-            return portable_sql_execution.fetch_column(connection, query, digest=f'%"{digest}"%')
+            return sql.fetch_column(connection, query, digest=f'%"{digest}"%')
 
     def results_without_runs(self, invocation: str) -> tuple[PastScenario, ...]:
         """Return an invocation's scenario results in planned order, without their runs. Empty for an unknown invocation."""
@@ -97,23 +92,23 @@ class IndexReader(HistoryReader):
         """Return the id of the invocation that a run belongs to, or None if the run is unknown."""
         query = "SELECT results.invocation FROM results JOIN runs USING (result) WHERE run = :run"
         with self._database.reading() as connection:
-            return next(iter(portable_sql_execution.fetch_column(connection, query, run=run)), None)
+            return next(iter(sql.fetch_column(connection, query, run=run)), None)
 
     def bundle_of(self, invocation: str) -> str | None:
         """Return the file name of an invocation's evidence archive, or None if the invocation is unknown."""
         query = "SELECT bundle FROM invocations WHERE invocation = :name"
         with self._database.reading() as connection:
-            return next(iter(portable_sql_execution.fetch_column(connection, query, name=invocation)), None)
+            return next(iter(sql.fetch_column(connection, query, name=invocation)), None)
 
     def bundles(self) -> dict[str, str]:
         """Return the file name of each invocation's evidence archive, by invocation id."""
         with self._database.reading() as connection:
-            return dict(portable_sql_execution.fetch_tuples(connection, "SELECT invocation, bundle FROM invocations"))
+            return dict(sql.execute(connection, "SELECT invocation, bundle FROM invocations").all())
 
     def pruned_invocations(self) -> frozenset[str]:
         """Return the invocations that an earlier release deleted with their results. A pull must not bring them back."""
         with self._database.reading() as connection:
-            return frozenset(portable_sql_execution.fetch_column(connection, "SELECT invocation FROM pruned"))
+            return frozenset(sql.fetch_column(connection, "SELECT invocation FROM pruned"))
 
     def simulated(self, names: Sequence[str]) -> frozenset[str]:
         """Return those of the named invocations that had simulated members."""
@@ -121,8 +116,7 @@ class IndexReader(HistoryReader):
             WHERE binaries LIKE :simulated AND results.invocation IN :names"""
         with self._database.reading() as connection:
             found = (
-                portable_sql_execution.fetch_column(connection, query, simulated=SIMULATED_BINARIES, names=batch)
-                for batch in batches(list(names))
+                sql.fetch_column(connection, query, simulated=SIMULATED_BINARIES, names=batch) for batch in batches(list(names))
             )
             return frozenset(name for batch in found for name in batch)
 
@@ -130,24 +124,22 @@ class IndexReader(HistoryReader):
         """Return the invocation, name, digest and size of each stored report file, for one invocation or for all."""
         with self._database.reading() as connection:
             if invocation is None:
-                return tuple(portable_sql_execution.fetch_rows(connection, "SELECT * FROM artifacts ORDER BY invocation, name"))
+                return tuple(sql.fetch_rows(connection, "SELECT * FROM artifacts ORDER BY invocation, name"))
             return tuple(
-                portable_sql_execution.fetch_rows(
-                    connection, "SELECT * FROM artifacts WHERE invocation = :of ORDER BY name", of=invocation
-                )
+                sql.fetch_rows(connection, "SELECT * FROM artifacts WHERE invocation = :of ORDER BY name", of=invocation)
             )
 
     def deliveries(self) -> tuple[DeliveryRecord, ...]:
         """Return the delivery record of every notification, in the order in which they were queued."""
         with self._database.reading() as connection:
-            rows = portable_sql_execution.fetch_rows(connection, "SELECT * FROM outbox ORDER BY position, key")
+            rows = sql.fetch_rows(connection, "SELECT * FROM outbox ORDER BY position, key")
             return tuple(map(delivery_from_row, rows))
 
     def deliveries_of(self, keys: Collection[str]) -> tuple[DeliveryRecord, ...]:
         """Return the delivery state of the notifications with these keys, in no particular order."""
         with self._database.reading() as connection:
             found = (
-                portable_sql_execution.fetch_rows(connection, "SELECT * FROM outbox WHERE key IN :keys", keys=batch)
+                sql.fetch_rows(connection, "SELECT * FROM outbox WHERE key IN :keys", keys=batch)
                 for batch in batches(list(keys))
             )
             return tuple(delivery_from_row(row) for rows in found for row in rows)
@@ -155,20 +147,18 @@ class IndexReader(HistoryReader):
     def mark_ids(self) -> frozenset[str]:
         """Return the ids of all records in the index that mark a run as invalid or as valid again."""
         with self._database.reading() as connection:
-            return frozenset(portable_sql_execution.fetch_column(connection, "SELECT mark FROM marks"))
+            return frozenset(sql.fetch_column(connection, "SELECT mark FROM marks"))
 
     def marks(self, run: str) -> tuple[dict[str, Any], ...]:
         """Return the records in which users marked a run as invalid or as valid again, oldest first."""
         with self._database.reading() as connection:
-            found = portable_sql_execution.fetch_rows(
-                connection, "SELECT * FROM marks WHERE run = :run ORDER BY at, mark", run=run
-            )
+            found = sql.fetch_rows(connection, "SELECT * FROM marks WHERE run = :run ORDER BY at, mark", run=run)
         return tuple(row | {"counts": bool(row["counts"])} for row in found)
 
 
-def load_invocation(connection: AnyConnection, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
+def load_invocation(connection: Connection, name: str) -> tuple[PastInvocation, tuple[PastScenario, ...]] | None:
     """Load one invocation with all its results inside a transaction, or return None if it is unknown."""
-    found = portable_sql_execution.fetch_rows(connection, "SELECT * FROM invocations WHERE invocation = :name", name=name)
+    found = sql.fetch_rows(connection, "SELECT * FROM invocations WHERE invocation = :name", name=name)
     return (
         (invocation_from_row(found[0]), tuple(load_full_results(connection, select_invocation_rows(connection, name))))
         if found

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from msgspec import structs
 
+from meshkit_chaos.git import git_output
 from meshkit_chaos.project.settings import ProjectSettings
 
 
@@ -25,8 +26,6 @@ def _find_in_main_checkout(folder: Path) -> Path | None:
     root = next((one for one in (folder, *folder.parents) if (one / ".git").exists()), None)
     if root is None or (root / ".git").is_dir():
         return None
-    from meshkit_chaos.git import git_output  # noqa: PLC0415  # start-up time
-
     first = git_output(root, "worktree", "list", "--porcelain").partition("\n\n")[0].splitlines()
     if not first or "bare" in first:
         return None

@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from posixpath import normpath
-from typing import TYPE_CHECKING, Final, Generic, TypeVar
+from typing import Final, Generic, TypeVar
 
 import msgspec
+from sqlalchemy.engine import Connection
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import portable_sql_execution, schema_compatibility_checks
+from meshkit_chaos.history import index_locks_and_writes, index_tables, sql
+from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.file_store import FileOrProblem, FileStore, Store, read_files, require_content
 from meshkit_chaos.history.project_identity_and_namespaces import (
     MAIN_AREA,
@@ -24,9 +26,6 @@ from meshkit_chaos.history.project_identity_and_namespaces import (
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.logs import logger
 
-if TYPE_CHECKING:
-    from meshkit_chaos.history.database import Database
-
 AREAS_DIRECTORY: Final = "projects"
 ENTRY_NAME: Final = re.compile(rf"{AREAS_DIRECTORY}/\d{{6}}\.json")
 _StoreT = TypeVar("_StoreT", bound=FileStore)
@@ -36,37 +35,22 @@ class UnknownProject(HistoryProblem):
     """The error for a history that exists, but has no data of this project."""
 
 
-def projects_in_index(connection: portable_sql_execution.AnyConnection) -> list[Project]:
+def projects_in_index(connection: Connection) -> list[Project]:
     """Return the projects that are registered in an index, in order of registration."""
-    if not schema_compatibility_checks.is_readable(connection, "projects"):
-        return []
     return [
-        decode_project(text.encode())
-        for text in portable_sql_execution.fetch_column(connection, "SELECT project FROM projects ORDER BY position")
+        decode_project(text.encode()) for text in sql.fetch_column(connection, "SELECT project FROM projects ORDER BY position")
     ]
 
 
 def register_in_index(database: Database, project: Project) -> list[Project]:
-    """Register a project in the index unless it is known, and return all entries.
-
-    Raises HistoryProblem if the registry cannot be written.
-    """
-    from meshkit_chaos.history import index_locks_and_writes, index_tables, optional_table_creation  # noqa: PLC0415  # slow to import
-
+    """Register a project in the index unless it is known, and return all entries."""
     with database.writing() as connection:
         index_locks_and_writes.lock(connection, "projects")
         registered = projects_in_index(connection)
         entry = project if project.by_operator else entry_to_register(project, registered)
-        if entry is not None and optional_table_creation.is_writable(connection, index_tables.projects):
-            portable_sql_execution.insert(
-                connection, index_tables.projects, [{"position": len(registered), "project": encode(entry).decode()}]
-            )
-            return [*registered, entry]
-    if project.by_operator or area_of(project, registered) is None:
-        raise HistoryProblem(
-            f"the project {project} cannot be added to the history in {database.name}: this user may not register it",
-            hint="run the command once as the owner of the database",
-        )
+        if entry is not None:
+            connection.execute(index_tables.projects.insert(), {"position": len(registered), "project": encode(entry).decode()})
+            registered.append(entry)
     return registered
 
 

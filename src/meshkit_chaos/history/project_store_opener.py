@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import os
-from contextlib import AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.history.current_project import detect_project
+from meshkit_chaos.history.lost_database_check import check_index_not_lost
+from meshkit_chaos.history.outage_retry import WAIT_VARIABLE, Retry
 from meshkit_chaos.history.project_identity_and_namespaces import NO_PROJECT, Project, active_entries
+from meshkit_chaos.history.project_registry import projects_in_index
+from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.storage_url_opener import open_history_at
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration
-
-if TYPE_CHECKING:
-    from meshkit_chaos.history.outage_retry import Retry
-    from meshkit_chaos.history.result_import_and_storage import History
-    from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory
 
 DEFAULT_HISTORY: Final = "chaos-history"
 HISTORY_VARIABLE: Final = "MESHKIT_CHAOS_HISTORY"
@@ -36,9 +35,6 @@ def open_history(
     With ``make``, a missing history is created. Raises HistoryProblem (exit code 2) if the history is missing or unusable, and
     UsageError (exit code 4) if the location is invalid.
     """
-    from meshkit_chaos.history.lost_database_check import check_index_not_lost  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.storage_url_opener import open_history_at  # noqa: PLC0415  # start-up time
-
     if not rebuilding:
         check_index_not_lost(Path(location))
     return open_history_at(
@@ -56,22 +52,9 @@ def open_project_history(location: str, *, artifacts: str | None, name: str) -> 
 
     If no project has that name, it is treated as a display title, and the current project's history is opened.
     """
-    from meshkit_chaos.history.project_registry import projects_in_index  # noqa: PLC0415  # start-up time
-
     with open_history(location, artifacts=artifacts, project=NO_PROJECT) as main, main.database.reading() as connection:
         known = any(project.name.casefold() == name.casefold() for project in active_entries(projects_in_index(connection)))
     return open_history(location, artifacts=artifacts, project=Project(name=name) if known and name else None)
-
-
-def read_history(location: str, *, artifacts: str | None) -> AbstractContextManager[History | ReadOnlyHistory]:
-    """Open the current project's history for one short read-only use, which starts faster than ``open_history``."""
-    from meshkit_chaos.history.lost_database_check import check_index_not_lost  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.storage_url_opener import open_history_for_reading  # noqa: PLC0415  # start-up time
-
-    check_index_not_lost(Path(location))
-    return open_history_for_reading(
-        location, SystemClock(), artifacts=artifacts, retry=_retry_from_environment(), project=detect_project()
-    )
 
 
 def _retry_from_environment() -> Retry:
@@ -79,8 +62,6 @@ def _retry_from_environment() -> Retry:
 
     Raises UsageError if the variable is not a valid duration.
     """
-    from meshkit_chaos.history.outage_retry import WAIT_VARIABLE, Retry  # noqa: PLC0415  # start-up time
-
     wait = os.environ.get(WAIT_VARIABLE)
     try:
         return Retry(wait_s=Duration.parse(wait).seconds if wait else 0, warn=logger.warning)

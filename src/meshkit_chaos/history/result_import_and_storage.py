@@ -19,6 +19,7 @@ from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import JournalDamaged, UsageError
 from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history.bundle_evaluation import DocumentRenderer, EvaluatedBundle, evaluate_evidence, no_documents
+from meshkit_chaos.history.damaged_results import collect_results
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.evidence_archives import month_of, pack_bundle
 from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG, Evidence, digest
@@ -76,8 +77,6 @@ class History(IndexReader):
 
         Importing twice has no effect. Raises JournalDamaged without an invocation, and HistoryProblem for a leaked secret.
         """
-        from meshkit_chaos.history.damaged_results import collect_results  # noqa: PLC0415  # readers need no evaluator
-
         evidence = collect_results(out)
         added = self.database.retry(self._find_stored_copy, evidence)
         added = added or self.database.retry(self._import, evaluate_evidence(evidence, documents, out=out))
@@ -88,8 +87,6 @@ class History(IndexReader):
 
     def has_results(self, out: Path) -> bool:
         """Return whether the index has any copy of the invocation in a results directory."""
-        from meshkit_chaos.history.damaged_results import collect_results  # noqa: PLC0415  # readers need no evaluator
-
         try:
             return self.bundle_of(_read_invocation_id(collect_results(out))) is not None
         except JournalDamaged:

@@ -16,7 +16,6 @@ import sqlalchemy as sa
 from msgspec import structs
 from sqlalchemy.engine import Connection
 
-from meshkit_chaos.history import schema_compatibility_checks
 from meshkit_chaos.history.data_model import DeployedExecutable, OverviewReader, PastInvocation, ResultCell, RunContext
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.index_reader import SIMULATED_BINARIES, IndexReader
@@ -69,9 +68,7 @@ class DatabaseOverview(IndexReader, OverviewReader):
     def daily_totals(self, scenarios: Sequence[str], branch: str) -> tuple[DailyTotal, ...]:
         """Add up all runs of these scenarios on a branch, except invalidated runs and a developer's experiments."""
         with self._database.reading() as connection:
-            query = _select_daily_totals(
-                scenarios, has_contexts=schema_compatibility_checks.is_readable(connection, "contexts")
-            )
+            query = _select_daily_totals(scenarios)
             return tuple(
                 msgspec.convert(row, DailyTotal, from_attributes=True)
                 for row in connection.execute(query)
@@ -79,7 +76,7 @@ class DatabaseOverview(IndexReader, OverviewReader):
             )
 
 
-def _select_daily_totals(scenarios: Sequence[str], *, has_contexts: bool) -> sa.Select[Any]:
+def _select_daily_totals(scenarios: Sequence[str]) -> sa.Select[Any]:
     """Build the query for the fields of ``DailyTotal``, which are further split by branch label and by context."""
     branch = sa.select(subjects.c.value).where(subjects.c.invocation == results.c.invocation, subjects.c.key == "branch")
     # A pipeline's result is never an experiment. Without its context, the results of all clusters fall into one group.
@@ -92,7 +89,7 @@ def _select_daily_totals(scenarios: Sequence[str], *, has_contexts: bool) -> sa.
         sa.select(
             (results.c.at - results.c.at % _DAY).label("day"),
             branch.scalar_subquery().label("branch"),
-            (context.scalar_subquery() if has_contexts else sa.cast(sa.null(), sa.Text)).label("context"),
+            context.scalar_subquery().label("context"),
             runs.c.run,
             runs.c.verdict,
         )
@@ -243,8 +240,6 @@ def _observation_only_results(connection: Connection, without_fault: AbstractSet
 
 def _load_contexts(connection: Connection, invocation_ids: Sequence[str]) -> dict[tuple[str, str], RunContext]:
     """Return the context of each result, by invocation and scenario."""
-    if not schema_compatibility_checks.is_readable(connection, "contexts"):
-        return {}
     found: dict[tuple[str, str], RunContext] = {}
     systems: dict[tuple[str, ...], FileList] = {}
     for row in connection.execute(sa.select(contexts).where(contexts.c.invocation.in_(invocation_ids))):
@@ -260,8 +255,6 @@ def _widest_windows(connection: Connection, invocation_ids: Sequence[str], run_c
 
     Results for which it is unknown are left out. ``run_counts`` is the number of runs of each result. See ``injection_window``.
     """
-    if not schema_compatibility_checks.is_readable(connection, "strikes"):
-        return {}
     width = sa.func.coalesce(strikes.c.spread, FIXED_OFFSET)
     widest = sa.select(runs.c.result, sa.func.max(width), sa.func.count()).join(strikes, strikes.c.run == runs.c.run)
     found = connection.execute(widest.where(strikes.c.invocation.in_(invocation_ids)).group_by(runs.c.result))

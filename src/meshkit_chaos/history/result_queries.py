@@ -13,10 +13,10 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, get_args
 
 from msgspec import structs
+from sqlalchemy.engine import Connection
 
-from meshkit_chaos.history import portable_sql_execution, schema_compatibility_checks
+from meshkit_chaos.history import sql
 from meshkit_chaos.history.data_model import PastRun, PastScenario, ResultQuery
-from meshkit_chaos.history.portable_sql_execution import AnyConnection
 from meshkit_chaos.history.row_mapping import Row, result_from_row, run_from_row
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
@@ -47,7 +47,7 @@ _ALL_SCENARIOS: Final = """
 """The query for all scenario ids, which skips along the index from one id to the next."""
 
 
-def select_result_rows(connection: AnyConnection, query: ResultQuery) -> list[Row]:
+def select_result_rows(connection: Connection, query: ResultQuery) -> list[Row]:
     """Return the rows of the results that match a query, newest first."""
     invocations = _invocations_with_rare_label(connection, query.subject)
     if invocations == []:
@@ -55,7 +55,7 @@ def select_result_rows(connection: AnyConnection, query: ResultQuery) -> list[Ro
     if query.newest is None and not query.scenarios:
         where, values = _build_conditions(query, invocations)
         return _select_results(connection, f"{where} {_NEWEST_FIRST}, position", **values)
-    names = list(dict.fromkeys(query.scenarios) or portable_sql_execution.fetch_column(connection, _ALL_SCENARIOS))
+    names = list(dict.fromkeys(query.scenarios) or sql.fetch_column(connection, _ALL_SCENARIOS))
     if query.newest == 1 and len(query.verdicts) < 2 and not (query.subject or query.environment_class):
         found = [row for batch in batches(names) for row in _select_newest_per_scenario(connection, batch, query)]
     else:
@@ -63,24 +63,22 @@ def select_result_rows(connection: AnyConnection, query: ResultQuery) -> list[Ro
     return sorted(found, key=_recency_key, reverse=True)
 
 
-def select_invocation_rows(connection: AnyConnection, invocation: str) -> list[Row]:
+def select_invocation_rows(connection: Connection, invocation: str) -> list[Row]:
     """Return the rows of an invocation's results, in the order in which the scenarios were announced."""
     return _select_results(connection, "invocation = :invocation ORDER BY position", invocation=invocation)
 
 
-def load_full_results(connection: AnyConnection, rows: Sequence[Row]) -> list[PastScenario]:
+def load_full_results(connection: Connection, rows: Sequence[Row]) -> list[PastScenario]:
     """Convert result rows into results, loading their runs and objectives."""
     runs: list[Row] = []
+    columns = f"*, {_INJECTION_COLUMNS}, {_DETAILS_COLUMN}"
     for ids in batches([row["result"] for row in rows]):
-        columns = ", ".join(("*", *_readable(connection, strikes=_INJECTION_COLUMNS, run_details=_DETAILS_COLUMN)))
-        runs += portable_sql_execution.fetch_rows(
+        runs += sql.fetch_rows(
             connection, f"SELECT {columns} FROM runs WHERE result IN :ids ORDER BY result, number, run", ids=ids
         )
     objectives: dict[str, list[Row]] = defaultdict(list)
     for ids in batches([run["run"] for run in runs]):
-        for row in portable_sql_execution.fetch_rows(
-            connection, "SELECT * FROM objectives WHERE run IN :ids ORDER BY run, position", ids=ids
-        ):
+        for row in sql.fetch_rows(connection, "SELECT * FROM objectives WHERE run IN :ids ORDER BY run, position", ids=ids):
             objectives[row["run"]].append(row)
     past: dict[int, list[PastRun]] = defaultdict(list)
     for run in runs:
@@ -94,7 +92,7 @@ def batches(values: list[Any], size: int = _BATCH_SIZE) -> Iterator[list[Any]]:
         yield values[start : start + size]
 
 
-def _select_newest_per_scenario(connection: AnyConnection, names: Sequence[str], query: ResultQuery) -> list[Row]:
+def _select_newest_per_scenario(connection: Connection, names: Sequence[str], query: ResultQuery) -> list[Row]:
     """Return the newest matching row of each scenario.
 
     One statement does all the index seeks, because a thousand statements would take a second.
@@ -103,13 +101,11 @@ def _select_newest_per_scenario(connection: AnyConnection, names: Sequence[str],
     named = {f"name{number}": name for number, name in enumerate(names)}
     wanted = ", ".join(f"(:{key})" for key in named)
     newest = f"SELECT result FROM results WHERE scenario = wanted.column1 AND {where} {_NEWEST_FIRST} LIMIT 1"
-    ids = portable_sql_execution.fetch_column(
-        connection, f"SELECT ({newest}) FROM (VALUES {wanted}) AS wanted", **values, **named
-    )
+    ids = sql.fetch_column(connection, f"SELECT ({newest}) FROM (VALUES {wanted}) AS wanted", **values, **named)
     return _select_results(connection, "result IN :ids", ids=[one for one in ids if one is not None])
 
 
-def _select_scenario_rows(connection: AnyConnection, name: str, query: ResultQuery, invocations: list[str] | None) -> list[Row]:
+def _select_scenario_rows(connection: Connection, name: str, query: ResultQuery, invocations: list[str] | None) -> list[Row]:
     """Return the matching result rows of one scenario, newest first.
 
     Each verdict gets its own index walk, so that a verdict that never occurred costs no search.
@@ -128,18 +124,13 @@ def _recency_key(row: Row) -> tuple[int, str, int]:
     return row["at"], row["invocation"], -row["position"]
 
 
-def _select_results(connection: AnyConnection, where: str, /, **values: Any) -> list[Row]:
+def _select_results(connection: Connection, where: str, /, **values: Any) -> list[Row]:
     """Select the rows of the ``results`` table that match the SQL condition ``where``.
 
-    Each row also has the invocation's build labels and, if available, the former scenario id and the run options.
+    Each row also has the invocation's build labels, the former scenario id and the run options.
     """
-    extra = ", ".join((_SUBJECT_COLUMN, *_readable(connection, former_names=_FORMER_ID_COLUMN, contexts=_CONTEXT_COLUMN)))
-    return portable_sql_execution.fetch_rows(connection, f"SELECT *, {extra} FROM results WHERE {where}", **values)
-
-
-def _readable(connection: AnyConnection, **columns: str) -> list[str]:
-    """Return the SQL of the columns, which are given by optional table, that this connection can read."""
-    return [sql for table, sql in columns.items() if schema_compatibility_checks.is_readable(connection, table)]
+    extra = f"{_SUBJECT_COLUMN}, {_FORMER_ID_COLUMN}, {_CONTEXT_COLUMN}"
+    return sql.fetch_rows(connection, f"SELECT *, {extra} FROM results WHERE {where}", **values)
 
 
 def _build_conditions(query: ResultQuery, invocations: list[str] | None) -> tuple[str, dict[str, Any]]:
@@ -161,14 +152,14 @@ def _build_conditions(query: ResultQuery, invocations: list[str] | None) -> tupl
     return " AND ".join(conditions) or "TRUE", values
 
 
-def _invocations_with_rare_label(connection: AnyConnection, labels: dict[str, str]) -> list[str] | None:
+def _invocations_with_rare_label(connection: Connection, labels: dict[str, str]) -> list[str] | None:
     """Return the ids of the invocations that have one of these build labels, if few invocations have that label.
 
     Returns None if all labels are common. A short list of ids is faster to query than a filter on the label.
     """
     query = "SELECT invocation FROM subjects WHERE key = :key AND value = :value LIMIT :few"
     for key, value in labels.items():
-        found = portable_sql_execution.fetch_column(connection, query, key=key, value=value, few=_RARE_SUBJECT_LIMIT)
+        found = sql.fetch_column(connection, query, key=key, value=value, few=_RARE_SUBJECT_LIMIT)
         if len(found) < _RARE_SUBJECT_LIMIT:
             return found
     return None

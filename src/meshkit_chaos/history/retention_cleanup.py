@@ -30,8 +30,6 @@ class RetentionRules:
     keep_logs: Duration
     keep_last: int = 0
     keep_subjects: Mapping[str, str] = field(default_factory=dict)
-    baseline: Mapping[str, str] | None = None
-    """The labels of the results that a gate compares with."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +58,6 @@ def find_old_bundles(files: StoredFiles, rules: RetentionRules, *, now: int) -> 
         if record := records.get(bundle) or files.load_record(bundle):
             labels = record.invocation.subject.items()
             reasons = [f"its subject has {key}={value}" for key, value in labels if rules.keep_subjects.get(key) in ("", value)]
-            reasons += ["the gate compares with it"] * (rules.baseline is not None and rules.baseline.items() <= labels)
             yield OldBundle(record, next(iter(reasons), f"one of the last {rules.keep_last} runs of its scenarios" * is_last))
 
 

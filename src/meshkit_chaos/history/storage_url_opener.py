@@ -14,11 +14,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextvars import ContextVar
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history import git_branch_store, s3_store
+from meshkit_chaos.history.database import open_postgres, open_sqlite
 from meshkit_chaos.history.file_store import FileStore, FolderStore, Store
 from meshkit_chaos.history.git_branch_store import GitBranchStore
 from meshkit_chaos.history.outage_retry import NO_RETRY, Retry
@@ -38,13 +39,10 @@ from meshkit_chaos.history.project_registry import (
     require_identity,
     warn_about_namesake,
 )
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.s3_store import BucketStore
-from meshkit_chaos.history.sqlite_reader import ReadOnlyHistory, open_read_only
 from meshkit_chaos.redaction.credentials import without_password
 from meshkit_chaos.scratch import scratch_directory
-
-if TYPE_CHECKING:
-    from meshkit_chaos.history.result_import_and_storage import History
 
 INDEX_FILE: Final = "index.sqlite"
 ARTIFACTS_DIRECTORY: Final = "artifacts"
@@ -114,9 +112,6 @@ def _reject_lost_registry(project: Project, registered: Sequence[Project], store
 
 def _open_area(location: str, area: str, clock: Clock, *, artifacts: str | None, create: bool, retry: Retry) -> History:
     """Open the database and file store of one project's part (``area``) of a shared run history."""
-    from meshkit_chaos.history.database import open_postgres, open_sqlite  # noqa: PLC0415  # slow to import
-    from meshkit_chaos.history.result_import_and_storage import History  # noqa: PLC0415  # as above
-
     if location.startswith(_POSTGRES):
         store: Store = _open_artifact_store(artifacts, retry) if artifacts else MissingStore()
         database = open_postgres(location.replace("postgres://", "postgresql://", 1), retry=retry, area=area)
@@ -132,23 +127,6 @@ def _scope_to_area(index: Path, store: Store, area: str) -> tuple[Path, Store]:
     ``index`` and ``store`` are those of the main part, and are returned unchanged if ``area`` is empty.
     """
     return (index.parent / AREAS_DIRECTORY / area / index.name, StoreArea(store, area)) if area else (index, store)
-
-
-@contextlib.contextmanager
-def open_history_for_reading(
-    location: str, clock: Clock, *, artifacts: str | None, retry: Retry, project: Project = NO_PROJECT
-) -> Iterator[History | ReadOnlyHistory]:
-    """Open a history briefly for reading only, without importing SQLAlchemy if possible. See ``open_history_at``."""
-    if not location.startswith(_POSTGRES):
-        index, store = _resolve_sqlite_location(location, artifacts, retry)
-        with open_read_only(index, store) as plain:
-            if plain is not None and existing_area(project, plain.projects(), where=str(index)) == MAIN_AREA:
-                warn_about_namesake(project, plain.projects())
-                _reject_lost_registry(project, plain.projects(), store, where=str(index), writes=False)
-                yield plain
-                return
-    with open_history_at(location, clock, artifacts=artifacts, retry=retry, project=project) as history:
-        yield history
 
 
 def _resolve_sqlite_location(location: str, artifacts: str | None, retry: Retry) -> tuple[Path, Store]:

@@ -18,7 +18,7 @@ from msgspec import Struct
 from sqlalchemy.engine import Connection
 
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history import batch_writes, index_locks_and_writes, portable_sql_execution
+from meshkit_chaos.history import index_locks_and_writes, sql
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.data_model import PastInvocation
 from meshkit_chaos.history.database import Database, database_ns
@@ -91,15 +91,13 @@ def load_deliveries(
     """
     query = "SELECT * FROM outbox WHERE state IN :states"
     query += " AND (occasion <> 'summary' OR thread IN :night)" if night_threads else ""
-    rows = portable_sql_execution.fetch_rows(connection, query, states=_NOT_SUPERSEDED, night=night_threads)
+    rows = sql.fetch_rows(connection, query, states=_NOT_SUPERSEDED, night=night_threads)
     superseded: dict[str, Row] = {}
     for batch in batches(list(invocations)):
         names = {f"name{number}": f'%"{one.invocation}"%' for number, one in enumerate(batch)}
         about = f"{query} AND at >= :started AND ({' OR '.join(f'action LIKE :{name}' for name in names)})"
         started = min(one.at for one in batch) - _MAX_CLOCK_SKEW_NS
-        found = portable_sql_execution.fetch_rows(
-            connection, about, states=["superseded"], night=night_threads, started=started, **names
-        )
+        found = sql.fetch_rows(connection, about, states=["superseded"], night=night_threads, started=started, **names)
         superseded |= {row["key"]: row for row in found}
     rows += map(dict, superseded.values())
     since = database_ns(connection) - THREAD_MAX_AGE.ns if since is None else since
@@ -116,22 +114,19 @@ def enqueue(connection: Connection, actions: Iterable[NotifyAction]) -> tuple[st
     for action in actions:
         new.setdefault(action.key, action)
     for keys in batches(list(new)):
-        for key in portable_sql_execution.execute(connection, "SELECT key FROM outbox WHERE key IN :keys", keys=keys).scalars():
+        for key in sql.execute(connection, "SELECT key FROM outbox WHERE key IN :keys", keys=keys).scalars():
             del new[key]
     if not new:
         return ()
     # A superseded row is never the last one, so the index on states can find the highest position.
-    last = portable_sql_execution.execute(
+    last = sql.execute(
         connection, "SELECT max(position) FROM outbox WHERE state IN :standing", standing=_NOT_SUPERSEDED
     ).scalar()
-    batch_writes.insert(
-        connection, {t.outbox: [_new_row(one, position) for position, one in enumerate(new.values(), (last or 0) + 1)]}
-    )
+    rows = [_new_row(action, position) for position, action in enumerate(new.values(), (last or 0) + 1)]
+    connection.execute(t.outbox.insert(), rows)
     for action in new.values():
         if action.replaces:
-            portable_sql_execution.execute(
-                connection, _SUPERSEDE, keys=action.replaces, at=action.at, said=f"replaced by {action.key}"
-            )
+            sql.execute(connection, _SUPERSEDE, keys=action.replaces, at=action.at, said=f"replaced by {action.key}")
     return tuple(new)
 
 
@@ -204,7 +199,7 @@ class Outbox:
         query = "SELECT * FROM outbox WHERE state IN :states"
         query += " AND key IN :keys" if keys else ""
         with self.database.reading(snapshot=False) as connection:
-            rows = portable_sql_execution.fetch_rows(connection, query, states=states or get_args(DeliveryState), keys=keys)
+            rows = sql.fetch_rows(connection, query, states=states or get_args(DeliveryState), keys=keys)
         return tuple(map(_decode_row, sorted(rows, key=_ROW_ORDER)))
 
     def current_time(self) -> int:
@@ -246,9 +241,7 @@ def _find_superseding_key(connection: Connection, row: Row) -> str:
     Sending the old message again would, for example, reopen a resolved ticket.
     """
     old = decode_delivery(row).action
-    rows = portable_sql_execution.fetch_rows(
-        connection, _DELIVERED_LATER, channel=row["channel"], thread=row["thread"], position=row["position"]
-    )
+    rows = sql.fetch_rows(connection, _DELIVERED_LATER, channel=row["channel"], thread=row["thread"], position=row["position"])
     later = (decode_delivery(one).action for one in rows)
     return next((one.key for one in later if one.edits or one.episode > old.episode or one.occasion in _STATE_CHANGES), "")
 

@@ -14,7 +14,7 @@ from typing import Any, Final, Literal
 from msgspec import Struct, structs
 from sqlalchemy.engine import Connection
 
-from meshkit_chaos.history import portable_sql_execution
+from meshkit_chaos.history import sql
 from meshkit_chaos.history.database import Database, database_ns
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.notify import rate_limits
@@ -136,17 +136,15 @@ class ClaimQueue:
             now = self._now(connection)
             if was_cut_off:  # no worker can renew its lease during a database outage
                 until = now + self._policy.lease.ns
-                portable_sql_execution.execute(connection, _EXTEND_CLAIMS, channel=self._traits.channel, until=until)
+                sql.execute(connection, _EXTEND_CLAIMS, channel=self._traits.channel, until=until)
             claim = self._claim_next(connection, worker, now)
         self._was_cut_off = False
         return claim
 
     def _claim_next(self, connection: Connection, worker: str, now: int) -> Claim | Wait | None:
         query = _DUE + _FIRST_IN_THREAD + _MOST_URGENT
-        query += portable_sql_execution.locking_clause(connection, "FOR UPDATE SKIP LOCKED")
-        while due := portable_sql_execution.fetch_rows(
-            connection, query, channel=self._traits.channel, open=OPEN_STATES, now=now
-        ):
+        query += sql.locking_clause(connection, "FOR UPDATE SKIP LOCKED")
+        while due := sql.fetch_rows(connection, query, channel=self._traits.channel, open=OPEN_STATES, now=now):
             (row,) = due
             if self._held(connection, row):
                 continue
@@ -196,7 +194,7 @@ class ClaimQueue:
 
     def _next_wait(self, connection: Connection, now: int) -> Wait | None:
         """Return when the next outbox row of this channel could be due, or None if no row is waiting."""
-        waiting = portable_sql_execution.execute(
+        waiting = sql.execute(
             connection, _WAITING + _FIRST_IN_THREAD, channel=self._traits.channel, open=OPEN_STATES, now=now, held=HELD
         )
         soon = now + POLL_INTERVAL_NS  # another worker has the row, or is about to take it
@@ -286,7 +284,7 @@ class ClaimQueue:
         """Set columns of the outbox row with this key, and increment its revision."""
         changes = ", ".join(f"{name} = :{name}" for name in values)
         update = f"UPDATE outbox SET {changes}, revision = revision + 1 WHERE key = :key"  # noqa: S608  # column names are ours
-        portable_sql_execution.execute(connection, update, key=key, **values)
+        sql.execute(connection, update, key=key, **values)
 
 
 _WORKER_DIED: Final = "it may have arrived: its sender ({}) crashed or timed out"
@@ -304,8 +302,8 @@ def _original_error(error: str) -> str:
 
 def _fetch_row(connection: Connection, key: str, *, locked: bool = False) -> Row:
     """Fetch the outbox row with this key, optionally locking it until the transaction ends."""
-    lock = portable_sql_execution.locking_clause(connection) if locked else ""
-    return portable_sql_execution.fetch_rows(connection, _BY_KEY + lock, key=key)[0]
+    lock = sql.locking_clause(connection) if locked else ""
+    return sql.fetch_rows(connection, _BY_KEY + lock, key=key)[0]
 
 
 def _fetch_thread(connection: Connection, row: Row) -> tuple[Delivery, ...]:
@@ -313,6 +311,6 @@ def _fetch_thread(connection: Connection, row: Row) -> tuple[Delivery, ...]:
     return tuple(
         map(
             decode_delivery,
-            portable_sql_execution.fetch_rows(connection, _DELIVERED, channel=row["channel"], thread=row["thread"]),
+            sql.fetch_rows(connection, _DELIVERED, channel=row["channel"], thread=row["thread"]),
         )
     )

@@ -10,10 +10,15 @@ from collections.abc import Iterator
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.exit_status import defer_internal_error
 from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.storage_url_opener import MissingStore
 from meshkit_chaos.logs import logger
-from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
+from meshkit_chaos.notify.delivery_types import OPEN_STATES, Delivery, NotifyAction, Ticket
+from meshkit_chaos.notify.message_content import Fact, Message
 from meshkit_chaos.notify.outbox import Outbox, OutboxRow
+from meshkit_chaos.notify.outbox_workers import WorkerOptions, flush
+from meshkit_chaos.notify.retry_policy import RetryPolicy
 from meshkit_chaos.notify.routes_file import RoutesFile, open_channels
+from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
 from meshkit_chaos.slo import Duration
 
 
@@ -36,8 +41,6 @@ class AttemptLogger:
 
 def describe_attempt(delivery: Delivery) -> str:
     """Return one line with the channel, the title and the outcome of a delivery attempt."""
-    from meshkit_chaos.report.text_escaping import escape_unprintable, one_line  # noqa: PLC0415  # start-up time
-
     receipt = delivery.receipt
     match delivery.state:
         case "delivered" if receipt is not None:
@@ -55,10 +58,6 @@ def send_pending(history: History, routes: RoutesFile, *, wait: Duration, lease:
 
     The delivery records are also written to the history's store. Raises HistoryProblem.
     """
-    from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.outbox_workers import WorkerOptions, flush  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.retry_policy import RetryPolicy  # noqa: PLC0415  # start-up time
-
     outbox, attempts = Outbox(history.database), AttemptLogger()
     retry = history.database.retry
     waiting, channels = retry(_find_due, outbox, wait)
@@ -83,8 +82,6 @@ def _find_due(outbox: Outbox, within: Duration) -> tuple[set[str], frozenset[str
 
     Only those channels are opened, so a reminder that is due next week opens none.
     """
-    from meshkit_chaos.notify.delivery_types import OPEN_STATES  # noqa: PLC0415  # start-up time
-
     now, entries = outbox.current_time(), outbox.entries(states=OPEN_STATES)
     channels = frozenset(entry.delivery.action.channel for entry in entries if entry.needs_attention(now + within.ns))
     return {entry.delivery.action.key for entry in entries if entry.needs_attention(now)}, channels
@@ -95,8 +92,6 @@ def store_delivery_records(history: History, keys: frozenset[str]) -> None:
 
     They are then copied with the history, and survive the loss of its index.
     """
-    from meshkit_chaos.history.storage_url_opener import MissingStore  # noqa: PLC0415  # start-up time
-
     if keys and not isinstance(history.store, MissingStore):
         history.write_deliveries(keys)
 
@@ -146,9 +141,6 @@ def earlier_rejections(outbox: Outbox, invocations: frozenset[str], reported_key
 
 def build_test_action(routes: RoutesFile, channel: str) -> NotifyAction:
     """Build the outbox entry that sends a test message to a channel."""
-    from meshkit_chaos.notify.delivery_types import NotifyAction, Ticket  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.message_content import Fact, Message  # noqa: PLC0415  # start-up time
-
     clock = SystemClock()
     key, now = f"test:{channel}:{ulid(clock)}", clock.wall_ns()
     message = Message(

@@ -13,7 +13,7 @@ from typing import Any, Final
 from msgspec import Struct, structs
 from sqlalchemy.engine import Connection
 
-from meshkit_chaos.history import portable_sql_execution
+from meshkit_chaos.history import sql
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.notify.sender_protocol import RateLimit
 
@@ -64,9 +64,7 @@ def acquire(connection: Connection, rates: Iterable[RateLimit], *, channel_bucke
         return max(waits)
     for name, slots in found.items():
         values = {"tokens": encode(slots).decode(), "at": now}
-        portable_sql_execution.execute(
-            connection, "UPDATE rates SET tokens = :tokens, at = :at WHERE bucket = :name", name=name, **values
-        )
+        sql.execute(connection, "UPDATE rates SET tokens = :tokens, at = :at WHERE bucket = :name", name=name, **values)
     return 0
 
 
@@ -75,9 +73,7 @@ def pause_buckets(connection: Connection, rates: Iterable[RateLimit], *, channel
     names = {channel_bucket, *(rate.bucket for rate in rates)}
     for name, row in sorted(_lock_buckets(connection, names).items()):
         if row["closed_until"] < until:
-            portable_sql_execution.execute(
-                connection, "UPDATE rates SET closed_until = :until WHERE bucket = :name", name=name, until=until
-            )
+            sql.execute(connection, "UPDATE rates SET closed_until = :until WHERE bucket = :name", name=name, until=until)
 
 
 def _row_name(rate: RateLimit) -> str:
@@ -88,13 +84,11 @@ def _row_name(rate: RateLimit) -> str:
 def _lock_buckets(connection: Connection, names: Iterable[str]) -> dict[str, dict[str, Any]]:
     """Fetch the rows of these rate limit buckets, creating missing ones, and lock them until the transaction ends."""
     wanted = sorted(names)
-    query = _BUCKETS + portable_sql_execution.locking_clause(connection)
-    found = {row["bucket"]: row for row in portable_sql_execution.fetch_rows(connection, query, names=wanted)}
+    query = _BUCKETS + sql.locking_clause(connection)
+    found = {row["bucket"]: row for row in sql.fetch_rows(connection, query, names=wanted)}
     if len(found) == len(wanted):
         return found
     for name in wanted:
         if name not in found:
-            portable_sql_execution.execute(
-                connection, "INSERT INTO rates VALUES (:name, '[]', 0, 0) ON CONFLICT DO NOTHING", name=name
-            )
-    return {row["bucket"]: row for row in portable_sql_execution.fetch_rows(connection, query, names=wanted)}
+            sql.execute(connection, "INSERT INTO rates VALUES (:name, '[]', 0, 0) ON CONFLICT DO NOTHING", name=name)
+    return {row["bucket"]: row for row in sql.fetch_rows(connection, query, names=wanted)}

@@ -14,6 +14,8 @@ from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.input_files import build_document_error, read_document
 from meshkit_chaos.logs import add_redactor, logger
 from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.notify.channels.sender_context import SenderContext
+from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.notify.sender_protocol import Sender
 from meshkit_chaos.notify.sender_result_checks import call_channel
@@ -31,9 +33,6 @@ class RoutesFile:
 
 def read_routes(file: Path) -> RoutesFile:
     """Load the routes file. Raises UsageError if it is missing, and DocumentError with all problems if it is invalid."""
-    from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
-
     if not file.exists():
         raise UsageError(
             f"the routes file {file} does not exist",
@@ -53,8 +52,6 @@ def open_channel(routes: RoutesFile, channel: str, *, assumed_variables: Mapping
 
     ``assumed_variables`` are environment variables that are unset here, but will be set where the channel is used.
     """
-    from meshkit_chaos.notify.channels.sender_context import SenderContext  # noqa: PLC0415  # start-up time
-
     context = SenderContext(
         secrets=routes.secrets,
         clock=SystemClock(),

@@ -25,11 +25,16 @@ from meshkit_chaos.history.timeline import commit_hash_of
 from meshkit_chaos.history.working_directory_view import HistorySeenFrom, seen_from
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.logs import logger
+from meshkit_chaos.notify import gate_notification_decisions as gate
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.failure_commands import COMPLETE_CLONE, FreshClone
+from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly, describe_nightly_status
 from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
 from meshkit_chaos.notify.project_jobs import NO_JOBS
-from meshkit_chaos.notify.result_import_and_enqueue import Decider, DeciderFactory, EnqueueResult
+from meshkit_chaos.notify.project_jobs_loader import load_project_jobs
+from meshkit_chaos.notify.result_import_and_enqueue import Decider, DeciderFactory, EnqueueResult, enqueue_for_stored
+from meshkit_chaos.notify.result_import_and_enqueue import enqueue_notifications as enqueue_decided
+from meshkit_chaos.notify.result_notification_decisions import decide_notifications, group_by_summary
 from meshkit_chaos.notify.routes_file import RoutesFile
 from meshkit_chaos.notify.routing_config_model import Routing
 from meshkit_chaos.project.lookup import current_project, project_or_defaults
@@ -55,9 +60,6 @@ def build_results_trigger(
     routing: Routing, *, use_project_file: bool = False, decisions: Sequence[Decision] = ()
 ) -> DeciderFactory:
     """Return a factory that creates, for each invocation of a command, the function that decides its notifications."""
-    from meshkit_chaos.notify.project_jobs_loader import load_project_jobs  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.result_notification_decisions import decide_notifications, group_by_summary  # noqa: PLC0415  # start-up time
-
     is_ancestor = build_ancestry_check(Path())
     load_jobs, directory = cache(load_project_jobs), directory_in_repository(Path())
     find_scenario_file = cache(_find_scenario_file)
@@ -118,7 +120,6 @@ def build_gate_triggers(
     Of ``override_decisions``, only the overrides that they used are reported. The overrides file is read immediately.
     Raises UsageError and DocumentError.
     """
-    from meshkit_chaos.notify import gate_notification_decisions as gate  # noqa: PLC0415  # start-up time
 
     def trigger_for(decision: Decision) -> Decider:
         """Return the function that decides which notifications to send about this release gate decision."""
@@ -158,8 +159,6 @@ def build_missing_nightly_trigger(routing: Routing, policy: Path, *, report: Cal
     That function also passes the nightly run's status to ``report``. Raises UsageError if neither the policy nor a project
     file has a schedule, and DocumentError if either is invalid.
     """
-    from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly, describe_nightly_status  # noqa: PLC0415  # start-up time
-
     rules, project = read_policy(policy, None), current_project()
     scheduled = Nightly(
         cron=project.schedule,
@@ -195,8 +194,6 @@ def resolve_invocation(history: History, name: str) -> str:
 
 def enqueue(history: History, decide: Decider) -> EnqueueResult:
     """Call ``decide`` and put the notifications that it returns in the outbox, retrying if the database is unavailable."""
-    from meshkit_chaos.notify.result_import_and_enqueue import enqueue_notifications as enqueue_decided  # noqa: PLC0415  # start-up time
-
     return history.database.retry(enqueue_decided, history, decide)
 
 
@@ -207,8 +204,6 @@ def enqueue_notifications(
 
     ``results`` are directories or invocation ids. Returns the new messages and the number of results that were rejected.
     """
-    from meshkit_chaos.notify.result_import_and_enqueue import enqueue_for_stored  # noqa: PLC0415  # start-up time
-
     names, rejected = [resolve_invocation(history, one) for one in results if not Path(one).is_dir()], 0
     for result in filter(Path.is_dir, map(Path, results)):
         try:
