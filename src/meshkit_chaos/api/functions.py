@@ -205,7 +205,6 @@ def _optional_str(path: StrPath | None) -> str | None:
 
 
 def _optional_path(path: StrPath | None) -> Path | None:
-    """Convert a path-like value to a ``Path``, passing None through."""
     return None if path is None else Path(path)
 
 

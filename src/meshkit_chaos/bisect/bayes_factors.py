@@ -52,7 +52,6 @@ class RunTally(NamedTuple):
 
     @property
     def squared_deviations(self) -> float:
-        """The sum of the squared deviations of the logarithmic times from their mean."""
         return self.squares - self.total * self.mean
 
 

@@ -36,7 +36,6 @@ class TrialStore:
         return [trial for _, trial in sorted(self._trials.items()) if trial.commit in self._commits]
 
     def add(self, trial: CommitTrial) -> None:
-        """Save the result of one run of a commit to disk."""
         self._save_locally(f"{self._prefix}{trial.id}.json", trial)
 
     def sync_with(self, shared: FileStore) -> None:

@@ -50,7 +50,6 @@ def render_bisect_page(result: BisectResult) -> str:
 
 
 def _draw_scale(axis: TimeAxis, limit: int) -> Markup:
-    """Draw the labelled time axis of the chart as SVG, including the limit."""
     ticks = [svg_elements.text(label, x=axis.at(time), y=32, class_="tick", anchor="middle") for time, label in axis.ticks(6)]
     limit_label = svg_elements.text(
         f"limit {format_duration(limit)}", x=axis.at(limit), y=13, class_="tick limit", anchor="middle"

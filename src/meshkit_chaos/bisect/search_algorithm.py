@@ -386,5 +386,4 @@ class CulpritSearch:
 
 
 def _count_failures(runs: Mapping[int, CommitRuns]) -> int:
-    """Return the total number of failed runs over all commits."""
     return sum(one.failed.runs for one in runs.values())

@@ -138,7 +138,6 @@ class Bisection:
         return trial if self.limit is None else with_limit(trial, self.limit.ns)
 
     def _build_search(self) -> CulpritSearch:
-        """Build the statistical model of the bisect search from all runs and builds so far."""
         trials, builds = [self._apply_limit(trial) for trial in self.log.trials], self._builds_in_range()
         mean_run_s = fmean(one.seconds for one in trials) if trials else 0
         return CulpritSearch(

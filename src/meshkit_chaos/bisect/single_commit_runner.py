@@ -76,7 +76,6 @@ class CommitOptions:
     allow_commands: bool
 
     def repository(self) -> SourceRepository:
-        """Return the git repository that contains ``--source``, or else the scenario file."""
         return SourceRepository.discover(self.source or self.file.parent)
 
     def to_arguments(self) -> list[str]:

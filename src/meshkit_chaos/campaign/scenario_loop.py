@@ -57,9 +57,7 @@ class CampaignListener(Protocol):
 
     def on_verdict(self, verdict: Verdict) -> None: ...
 
-    def on_rejected(self, scenario: Scenario, reason: str) -> None:
-        """Handle a scenario that could not be run."""
-        ...
+    def on_rejected(self, scenario: Scenario, reason: str) -> None: ...
 
 
 class SilentListener:

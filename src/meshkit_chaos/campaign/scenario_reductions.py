@@ -226,10 +226,8 @@ def _step_tunables(scenario: Scenario, step: Step) -> Iterator[TunableValue]:
 
 
 def _target_count_tunable(scenario: Scenario, step: FaultStep, count: int) -> TunableValue:
-    """Return the number of members that a fault targets as a value that can be reduced to 1."""
 
     def with_count(value: float) -> Scenario:
-        """Return the scenario with the fault step targeting this number of members."""
         target = structs.replace(step.target, count=int(value))
         return _replace_step(scenario, step.id, (structs.replace(step, target=target),))
 

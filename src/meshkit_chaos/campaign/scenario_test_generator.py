@@ -133,7 +133,6 @@ def _time_limit_range(scenario: Scenario) -> tuple[Duration, Duration]:
 
 
 def _total_hold_time(scenario: Scenario) -> Duration:
-    """Return the sum of the ``hold`` times of the scenario's top-level fault steps."""
     holds = [step.hold for step in scenario.steps if isinstance(step, FaultStep) and step.hold is not None]
     return Duration(sum(hold.ns for hold in holds))
 

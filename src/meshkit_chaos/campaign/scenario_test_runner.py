@@ -188,7 +188,6 @@ async def _run_and_close(request: RunSetup, environment: ScriptedEnvironment, cl
 
 
 def _build_run_setup(plan: Plan, environment: ScriptedEnvironment, clock: VirtualClock, folder: Path) -> RunSetup:
-    """Build the runner's input for one run in a simulated environment, without a watchdog."""
     metrics = plan.environment.metrics
     workloads = WorkloadRunner(plan, environment, clock, run=_RUN)
     return RunSetup(

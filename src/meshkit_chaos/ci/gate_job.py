@@ -140,7 +140,6 @@ def matches_by_digest(job: TrustedJob) -> bool:
 
 
 def _check_digest_option(job: TrustedJob, request: GateRequest) -> None:
-    """Raise UsageError if the policy needs digests, and none are given."""
     if matches_by_digest(job) and not request.tested and not request.subject.all_digests:
         raise UsageError(
             "the policy has `match: digest`, but no digest was given",

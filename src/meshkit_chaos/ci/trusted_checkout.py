@@ -117,5 +117,4 @@ def inside_checkout(ref: str, folder: Path) -> Iterator[None]:
 
 
 def _is_shallow() -> bool:
-    """Return whether the checkout lacks past commits."""
     return git_output(Path(), "rev-parse", "--is-shallow-repository") == "true"

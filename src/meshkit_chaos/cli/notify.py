@@ -81,7 +81,6 @@ def status_command(history: str, artifacts: str | None, every: bool, form: str) 
 
 
 def _format_outbox_table(entries: list[OutboxRow], now: int) -> list[str]:
-    """Return the lines of a table of outbox messages and their delivery states."""
     rows = [
         (
             format_utc_minute(one.delivery.action.at),

@@ -271,7 +271,6 @@ def _given_options(context: click.Context, names: dict[str, Any]) -> dict[str, A
 
 
 def _recorded_options(folder: Path, ci: CiPlatform, names: dict[str, Any]) -> dict[str, Any]:
-    """Return the options with which the existing pipelines were generated."""
     arguments = recorded_arguments(folder, ci)
     try:
         return _given_options(init_command.make_context("init", arguments), names) if arguments else {}

@@ -26,7 +26,6 @@ class Commit(Struct, frozen=True, kw_only=True):
 
     @property
     def short(self) -> str:
-        """The first ten characters of the commit id."""
         return self.id[:10]
 
     def __str__(self) -> str:

@@ -92,9 +92,7 @@ class RunTarget(RunExecutor, Protocol):
     """An opened environment: deployed for each run, simulated, or already running."""
 
     @property
-    def redactor(self) -> Redactor:
-        """The redactor that hides the environment's secrets in output."""
-        ...
+    def redactor(self) -> Redactor: ...
 
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
         """Permit the external commands that the environment file and the scenarios define to be executed.
@@ -233,10 +231,6 @@ class TargetSetupFields(TypedDict):
     follow_up: NotRequired[FollowUpCommand]
 
 
-def _find_last_release(description: EnvironmentDescription) -> EnvironmentDescription:
-    return with_last_release(description)
-
-
 class DeployedRunTarget:
     """An executor of scenario runs that deploys a new environment for each run and removes it afterwards.
 
@@ -250,7 +244,7 @@ class DeployedRunTarget:
         observers: RunObservers,
         *,
         deploy_error: CannotRun | None = None,
-        find_release: Callable[[EnvironmentDescription], EnvironmentDescription] = _find_last_release,
+        find_release: Callable[[EnvironmentDescription], EnvironmentDescription] = with_last_release,
     ) -> None:
         self.description = with_variables(description, variables)  # reject an invalid --var before anything starts
         self.description = load_driver(description).complete_description(self.description)
@@ -333,7 +327,6 @@ class DeployedRunTarget:
 def _build_environment_request(
     description: EnvironmentDescription, run: ScheduledRun, *, variables: dict[str, str], allowed_commands: Allowlist
 ) -> EnvironmentRequest:
-    """Return the parameters for creating a temporary environment that exists only for one run."""
     return EnvironmentRequest(
         description=description,
         folder=run.folder / "environment",

@@ -85,7 +85,6 @@ def stop_persistent(environment_id: str) -> bool:
 
 
 async def _has_running_member(folder: Path) -> bool:
-    """Return whether any member of the environment with the state directory ``folder`` is up."""
     environment = open_environment(folder)
     if environment is None:
         return False
@@ -114,7 +113,6 @@ async def _deploy_or_tear_down(environment: StandingEnvironment) -> dict[str, in
 
 
 def _require_not_running(folder: Path, environment_id: str) -> None:
-    """Raise CannotRun if the environment is already up."""
     if asyncio.run(_has_running_member(folder)):
         raise CannotRun(
             f"environment {environment_id} is already up", hint=f"stop it with `meshkit-chaos env down {environment_id}`"

@@ -76,7 +76,6 @@ class ProgressReporter:
         self._echo(f"          → {verdict.verdict}" + (", without its faults" if verdict.control else ""))
 
     def on_rejected(self, scenario: Scenario, reason: str) -> None:
-        """Warn that a scenario cannot run, and why."""
         logger.warning(f"  {scenario.id} cannot run: {reason}")
 
 

@@ -130,7 +130,6 @@ class _JournalFollower:
         self._taken_over = self._undone = False
 
     def follow_until_exit(self, pidfd: int) -> None:
-        """Pass new journal entries to the readers until the process exits."""
         while not self._poll(pidfd, _READ_INTERVAL_S):
             pass
 

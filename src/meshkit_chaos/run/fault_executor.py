@@ -738,7 +738,6 @@ class FaultExecutor:
 
     @property
     def _is_remote(self) -> bool:
-        """Whether the environment is of a remote kind, as opposed to local processes."""
         return kind_of(self._plan.environment).remote
 
 

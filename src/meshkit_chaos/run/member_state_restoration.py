@@ -226,7 +226,6 @@ class MemberRestorer:
             await asyncio.sleep(_POLL_INTERVAL_S)
 
     async def _find_unready_members(self, members: Collection[str]) -> tuple[str, ...]:
-        """Return the given members that are up but not ready."""
         try:
             states = await self._environment.observe()
             running = [name for name in members if name in states and not describe_not_running({name: states[name]})]

@@ -34,9 +34,7 @@ class RunSampler(Protocol):
     """
 
     @property
-    def recorder(self) -> Recorder:
-        """The store of everything sampled so far."""
-        ...
+    def recorder(self) -> Recorder: ...
 
     def subscribe_to_rounds(self, listener: Callable[[Round], None]) -> None:
         """Call ``listener`` with every scrape or probe round that completes from now on."""
@@ -50,9 +48,7 @@ class RunSampler(Protocol):
         """Return why a metrics source currently delivers no samples, or an empty string if it has no problem."""
         ...
 
-    def set_accelerated(self, source: str, *, enabled: bool) -> None:
-        """Switch faster sampling of a metrics source on or off."""
-        ...
+    def set_accelerated(self, source: str, *, enabled: bool) -> None: ...
 
     async def run(self) -> None:
         """Take samples until ``stop`` is called."""

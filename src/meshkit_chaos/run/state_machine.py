@@ -197,7 +197,6 @@ def _on_unsteady_baseline(state: State, now: int) -> Transition:
 
 
 def _on_timer(state: State, name: str, now: int) -> Transition:
-    """Advance the run after the named timer has fired."""
     if name == "baseline" and state.stage == "baseline":
         return state, (do.TakeFingerprint() if state.plan.scenario.quiet else do.CheckSteadyState(state.baseline_since),)
     if name == "timeout" and state.stage not in _CLEANUP_STAGES:
@@ -216,7 +215,6 @@ def _on_timer(state: State, name: str, now: int) -> Transition:
 
 
 def _on_node_done(state: State, node: str, now: int) -> Transition:
-    """Mark a plan node as done, and start the nodes that were waiting for it."""
     return _start_ready_nodes(replace(state, done=state.done | {node}), now)
 
 

@@ -343,7 +343,6 @@ class Engine:
         )
 
     def _on_background_error(self, error: BaseException) -> None:
-        """Abort the run because a background task raised an exception."""
         self._notify(do.EngineFailed(f"{type(error).__name__}: {error}"))
 
     def _expected_unavailable(self) -> frozenset[str]:
