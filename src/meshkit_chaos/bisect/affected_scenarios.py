@@ -63,7 +63,7 @@ def select_affected_scenarios(scenarios: Sequence[Scenario], table: ModuleTable,
         if not rows:
             return tuple(scenarios)
         touched.update(*rows)
-    return tuple(one for one in scenarios if touched.intersection(one.modules or touched))
+    return tuple(scenario for scenario in scenarios if touched.intersection(scenario.modules or touched))
 
 
 def _matches_path(pattern: str, path: str) -> bool:

@@ -32,7 +32,7 @@ def summarize_differences(differences: Sequence[BuildDifference]) -> tuple[Liter
 
     def list_scenarios(*kinds: DifferenceKind) -> str:
         """List the scenarios that have a difference of one of these kinds, as text."""
-        return format_list(dict.fromkeys(one.scenario for one in differences if one.kind in kinds))
+        return format_list(dict.fromkeys(difference.scenario for difference in differences if difference.kind in kinds))
 
     if worse := list_scenarios("fails", "slower"):
         return "fail", f"Worse than the base: {worse}"
@@ -44,7 +44,10 @@ def summarize_differences(differences: Sequence[BuildDifference]) -> tuple[Liter
 
 def format_comparison_text(result: CompareResult) -> str:
     """Format a comparison of two builds for a terminal, worst differences first."""
-    rows = [f"  {_SYMBOLS[one.kind]} {_format_row_label(one)}: {one.sentence}" for one in _sort_worst_first(result)]
+    rows = [
+        f"  {_SYMBOLS[difference.kind]} {_format_row_label(difference)}: {difference.sentence}"
+        for difference in _sort_worst_first(result)
+    ]
     return "\n".join([result.sentence, *rows, f"  base {result.base}", f"  head {result.head}", *result.notes])
 
 
@@ -78,7 +81,7 @@ def format_comparison_markdown(result: CompareResult) -> str:
 
 
 def _sort_worst_first(result: CompareResult) -> list[BuildDifference]:
-    return sorted(result.differences, key=lambda one: get_args(DifferenceKind).index(one.kind))
+    return sorted(result.differences, key=lambda difference: get_args(DifferenceKind).index(difference.kind))
 
 
 def _format_row_label(difference: BuildDifference) -> str:

@@ -105,18 +105,20 @@ def explain_undecided(verdict: Verdict) -> str:
 
     Checks that are not about objectives take precedence, because they explain more.
     """
-    undecided = [one for one in verdict.findings if one.verdict not in ("pass", "fail") and not one.informational]
-    return min(undecided, key=lambda one: one.about == "objective").sentence if undecided else ""
+    undecided = [
+        finding for finding in verdict.findings if finding.verdict not in ("pass", "fail") and not finding.informational
+    ]
+    return min(undecided, key=lambda finding: finding.about == "objective").sentence if undecided else ""
 
 
 def explain_indirect_failure(verdict: Verdict) -> str:
     """Return the failure that counts against objectives which did not fail themselves, such as a failed start, if any."""
-    failures = [one for one in verdict.findings if one.verdict == "fail" and not one.informational]
+    failures = [finding for finding in verdict.findings if finding.verdict == "fail" and not finding.informational]
     blamed = {name for name, outcome in objective_verdicts(verdict).items() if outcome == "fail"}
-    if blamed <= {one.id for one in failures}:
+    if blamed <= {finding.id for finding in failures}:
         return ""
-    causes = (one for one in failures if one.about != "objective")
-    return min(causes, key=lambda one: not one.id.startswith(FAILED_START_PREFIX)).sentence
+    causes = (finding for finding in failures if finding.about != "objective")
+    return min(causes, key=lambda finding: not finding.id.startswith(FAILED_START_PREFIX)).sentence
 
 
 def describe_indirect_failures(trials: Sequence[CommitTrial], *, subject: str) -> Iterator[str]:
@@ -129,8 +131,10 @@ def describe_indirect_failures(trials: Sequence[CommitTrial], *, subject: str) -
 def with_limit(trial: CommitTrial, limit: int) -> CommitTrial:
     """Return the result of a commit's run, evaluated again as if every timed objective had this limit in nanoseconds."""
     results = {
-        name: one if one.lo is None else structs.replace(one, failed=one.hi is None or one.lo > limit, limit=limit)
-        for name, one in trial.results.items()
+        name: result
+        if result.lo is None
+        else structs.replace(result, failed=result.hi is None or result.lo > limit, limit=limit)
+        for name, result in trial.results.items()
     }
     return structs.replace(trial, results=results)
 

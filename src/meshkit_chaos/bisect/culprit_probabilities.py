@@ -172,7 +172,7 @@ def _apply_bayes_rule(
     ``no_culprit_prior`` is the probability that none is the cause. ``steady`` holds the failure rates under that hypothesis.
     """
     prior = log((1 - no_culprit_prior) / sum(group.commits.bit_count() for group in groups))
-    weighted = [(group, prior + one) for group, one in zip(groups, evidence, strict=True)]
+    weighted = [(group, prior + weight) for group, weight in zip(groups, evidence, strict=True)]
     total = log_sum_exp([log(no_culprit_prior), *(weight + log(group.commits.bit_count()) for group, weight in weighted)])
     return Posterior(
         groups=tuple((group, exp(weight - total)) for group, weight in weighted),
@@ -207,8 +207,8 @@ def _evaluate_group(
     """
     rates, slower, narrow = {}, 0.0, False
     for series, runs in observed.items():
-        before = _merge_runs(one for commit, one in runs.items() if not failing >> commit & 1)
-        after = _merge_runs(one for commit, one in runs.items() if failing >> commit & 1)
+        before = _merge_runs(counts for commit, counts in runs.items() if not failing >> commit & 1)
+        after = _merge_runs(counts for commit, counts in runs.items() if failing >> commit & 1)
         rates[series] = fit_increased_rate(before.counts, after.counts)
         # Compare passes with passes: the failure count already reflects that failures take longer.
         slower += slowdown_evidence(before.passed, after.passed) + slowdown_evidence(before.failed, after.failed)
@@ -220,7 +220,7 @@ def _evaluate_group(
 def _merge_runs(tallies: Iterable[CommitRuns]) -> CommitRuns:
     """Add up the statistics of the passed and of the failed runs of several commits."""
     runs = list(tallies)
-    return CommitRuns(sum_tallies([one.passed for one in runs]), sum_tallies([one.failed for one in runs]))
+    return CommitRuns(sum_tallies([counts.passed for counts in runs]), sum_tallies([counts.failed for counts in runs]))
 
 
 def _binary_entropy(probability: float) -> float:

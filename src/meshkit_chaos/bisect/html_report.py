@@ -29,7 +29,7 @@ _STYLES: Final = ("report/templates/shared.css", "bisect/templates/bisect.css")
 
 def render_bisect_page(result: BisectResult) -> str:
     """Render the result of a bisect search as a self-contained HTML page."""
-    runs = [run for one in result.tried for run in one.runs]
+    runs = [run for tried in result.tried for run in tried.runs]
     limit = max((run.limit or 0 for run in runs), default=0)
     longest = max([limit, *(run.hi or run.lo or 0 for run in runs)])
     axis = TimeAxis(start=0, end=longest * 11 // 10, zero=0)
@@ -40,7 +40,7 @@ def render_bisect_page(result: BisectResult) -> str:
     text = templates.get_template("bisect.html.j2").render(
         result=result,
         facts=key_facts(result),
-        rows=[(one, _draw_commit_row(one, axis, limit) if longest else "") for one in result.tried],
+        rows=[(tried, _draw_commit_row(tried, axis, limit) if longest else "") for tried in result.tried],
         scale=_draw_scale(axis, limit) if longest else "",
         counted=format_count,
         styles=Markup(styles),  # noqa: S704  # packaged files

@@ -73,11 +73,13 @@ def _load_results(reader: HistoryReader, query: ResultQuery) -> list[PastScenari
 
     If the cluster that failed last has earlier results, only that cluster's results are used.
     """
-    failed = [one for one in reader.results(structs.replace(query, verdicts=("fail",))) if not one.context.is_experiment]
+    failed = [
+        result for result in reader.results(structs.replace(query, verdicts=("fail",))) if not result.context.is_experiment
+    ]
     in_cluster = reader.results(restrict_to_cluster(cluster_of(failed[0]), query)) if failed and cluster_of(failed[0]) else ()
     results = reader.results(query) if is_single_fanout(in_cluster) else in_cluster
-    decided = (one for one in results if one.verdict in ("pass", "fail"))
-    return [one for one in decided if one.subject.get("commit") and not one.context.is_experiment]
+    decided = (result for result in results if result.verdict in ("pass", "fail"))
+    return [result for result in decided if result.subject.get("commit") and not result.context.is_experiment]
 
 
 def _analyze_failure(results: Sequence[PastScenario], list_ancestors: AncestorLookup) -> RecordedFailure | None:
@@ -85,17 +87,22 @@ def _analyze_failure(results: Sequence[PastScenario], list_ancestors: AncestorLo
 
     The inputs include the good and the bad commit. Return None if no result failed.
     """
-    failed = next((one for one in results if one.verdict == "fail"), None)
+    failed = next((result for result in results if result.verdict == "fail"), None)
     if failed is None:
         return None
     failed = _prefer_checked_out_failure(failed, results, list_ancestors)
-    on_branch = [one for one in results if branch_of(one) == branch_of(failed)]
+    on_branch = [result for result in results if branch_of(result) == branch_of(failed)]
     unresolved = _find_unresolved_failure(on_branch, list_ancestors)
     failed = unresolved or failed
     good, bad = _find_range(failed, results, list_ancestors)
-    since = [*(one for one in on_branch if one.at > bad.at), bad]
-    runs = [run for one in since for run in one.runs if run.verdict == "fail"][::-1]
-    missed = Counter(one.name for run in bad.runs for one in run.objectives if one.verdict == "fail" and not one.informational)
+    since = [*(result for result in on_branch if result.at > bad.at), bad]
+    runs = [run for result in since for run in result.runs if run.verdict == "fail"][::-1]
+    missed = Counter(
+        objective.name
+        for run in bad.runs
+        for objective in run.objectives
+        if objective.verdict == "fail" and not objective.informational
+    )
     return RecordedFailure(
         failed=failed,
         good=good.subject["commit"] if good else "",
@@ -106,7 +113,7 @@ def _analyze_failure(results: Sequence[PastScenario], list_ancestors: AncestorLo
         ],
         window=max((run.spread or 0 for run in runs), default=0),
         current=unresolved is not None,
-        first=[one.verdict for one in on_branch[:2]] == ["fail", "pass"],
+        first=[result.verdict for result in on_branch[:2]] == ["fail", "pass"],
         besides=describe_other_changes(good, bad) if good else (),
     )
 
@@ -116,9 +123,9 @@ def _prefer_checked_out_failure(
 ) -> PastScenario:
     """Return the newest failure, unless the checkout contains a later commit whose failure on another branch is unresolved."""
     places = _place_among_ancestors(results, "HEAD", list_ancestors)
-    failures = (one for one in results if one.verdict == "fail" and one.subject["commit"] in places)
-    for branch in dict.fromkeys(branch_of(one) for one in failures):
-        found = _find_unresolved_failure([one for one in results if branch_of(one) == branch], list_ancestors)
+    failures = (result for result in results if result.verdict == "fail" and result.subject["commit"] in places)
+    for branch in dict.fromkeys(branch_of(result) for result in failures):
+        found = _find_unresolved_failure([result for result in results if branch_of(result) == branch], list_ancestors)
         if found and found.subject["commit"] in places and _is_older(newest, found.subject["commit"], list_ancestors):
             newest = found
     return newest
@@ -128,8 +135,8 @@ def _find_unresolved_failure(results: Sequence[PastScenario], list_ancestors: An
     """Return the failure of the newest commit among those that no later pass has resolved, or None."""
     found = None
     for number, result in enumerate(results):
-        later_passes = (one for one in results[:number] if one.verdict == "pass")
-        if result.verdict != "fail" or any(_resolves(one, result, list_ancestors) for one in later_passes):
+        later_passes = (past for past in results[:number] if past.verdict == "pass")
+        if result.verdict != "fail" or any(_resolves(past, result, list_ancestors) for past in later_passes):
             continue
         if found is None or _is_older(found, result.subject["commit"], list_ancestors):
             found = result
@@ -156,7 +163,7 @@ def _is_older(result: PastScenario, commit: str, list_ancestors: AncestorLookup)
 
 def _place_among_ancestors(results: Sequence[PastScenario], of: str, list_ancestors: AncestorLookup) -> dict[str, int]:
     """Return the place of each commit label that names the commit ``of``, which is 0, or one of its ancestors."""
-    labels = {one.subject["commit"] for one in results}
+    labels = {result.subject["commit"] for result in results}
     lengths = {len(label) for label in labels if len(label) >= MIN_HASH_LENGTH}
     ancestors = enumerate(list_ancestors(of))
     return {commit[:length]: place for place, commit in ancestors for length in lengths if commit[:length] in labels}
@@ -168,16 +175,18 @@ def _find_range(
     """Return the last good result, if there is one, and the first bad one."""
 
     def is_ancestor(commit: str, other: str) -> bool:
-        return any(one.startswith(commit) for one in list_ancestors(other)[1:])
+        return any(ancestor.startswith(commit) for ancestor in list_ancestors(other)[1:])
 
-    line = [one for one in results if branch_of(one) == branch_of(failed) and not precedes(failed, one, is_ancestor)]
+    line = [
+        result for result in results if branch_of(result) == branch_of(failed) and not precedes(failed, result, is_ancestor)
+    ]
     line = in_commit_order(line, is_ancestor)
     change = find_explaining_change(find_lasting_changes(runs_oldest_first(line)).shifts, failed)
     if change is not None:
         # A rare failure has lucky passes after its cause. Times may change before the first failure, but a search needs one.
-        invocations = [one.invocation for one in line]
+        invocations = [result.invocation for result in line]
         before, after = map(invocations.index, change.between)
-        failed = next((one for one in line[after::-1] if one.verdict == "fail"), failed)
-        results = [one for one in results if one.verdict == "fail" or one.invocation not in invocations[:before]]
+        failed = next((result for result in line[after::-1] if result.verdict == "fail"), failed)
+        results = [result for result in results if result.verdict == "fail" or result.invocation not in invocations[:before]]
     streak = find_streak(failed, results, is_ancestor)
     return streak.last_good, streak.first_bad

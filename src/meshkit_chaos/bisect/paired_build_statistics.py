@@ -135,14 +135,16 @@ def _account_for_missing_verdicts(
     if never_starts(heads) and all(base.started for base in bases):
         return "fails", f"does not start, unlike the base: in {len(heads)} of {len(heads)} runs, {most_common_problem(heads)}"
     old, new = (
-        [one for one in side if not (objective in one.results if objective else one.results)] for side in (bases, heads)
+        [trial for trial in side if not (objective in trial.results if objective else trial.results)] for side in (bases, heads)
     )
     chance = fisher_p_value(old_failures=len(old), old_runs=len(pairs), new_failures=len(new), new_runs=len(pairs))
-    starts_less = sum(one.started for one in heads) < sum(one.started for one in bases)
+    starts_less = sum(trial.started for trial in heads) < sum(trial.started for trial in bases)
     fails_unpaired = any(head.results[objective].failed for head in heads if objective in head.results)
     if kind not in ("fails", "slower") and (starts_less or fails_unpaired or chance <= FALSE_POSITIVE_RATE):
         kind = "undecided"
-    problem = most_common_problem([one for one in (*new, *old) if not one.started] or [*new, *old]) or "no reason was recorded"
+    problem = (
+        most_common_problem([trial for trial in (*new, *old) if not trial.started] or [*new, *old]) or "no reason was recorded"
+    )
     missing = f"{len(pairs) - decided} of {format_count(len(pairs), 'pair')} of runs had no verdict"
     return kind, f"{f'{sentence}; ' if decided else ''}{missing} (base: {len(old)}, head: {len(new)}): {problem}"
 
@@ -217,7 +219,7 @@ def _minimum_excess(first: ObjectiveResult, second: ObjectiveResult) -> float:
 
 def _walsh_averages(values: Sequence[float]) -> list[float]:
     """Return the sorted averages of all pairs of values, including each value paired with itself."""
-    return sorted((one + other) / 2 for one, other in combinations_with_replacement(values, 2))
+    return sorted((value + other) / 2 for value, other in combinations_with_replacement(values, 2))
 
 
 @cache

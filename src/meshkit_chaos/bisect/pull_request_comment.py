@@ -80,9 +80,11 @@ class PullRequestClient:
         Nothing is posted if the pull request has a newer head, because an old result must not replace a newer one.
         """
         body = {"body": f"{MARKER}\n{text}"}
-        for pull in [one for one in self._list_all("pulls", list[_PullRequest]) if one.head.sha == head]:
+        for pull in [pull for pull in self._list_all("pulls", list[_PullRequest]) if pull.head.sha == head]:
             comments = f"issues/{pull.number}/comments"
-            existing = next((one for one in self._list_all(comments, list[_Comment]) if self._is_own_comment(one)), None)
+            existing = next(
+                (comment for comment in self._list_all(comments, list[_Comment]) if self._is_own_comment(comment)), None
+            )
             if existing is None:
                 self._request_json("POST", comments, _Comment, body)
             else:

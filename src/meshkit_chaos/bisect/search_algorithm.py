@@ -171,7 +171,7 @@ class CulpritSearch:
         posterior = infer_culprit(self.history, self._filter_suspects(self.history.all), observed)
         leader = self._leading_suspects(posterior)
         injection_point = max(
-            observed, key=lambda one: (one.machine == self.settings.machine, _count_failures(observed[one]))
+            observed, key=lambda setup: (setup.machine == self.settings.machine, _count_failures(observed[setup]))
         ).aim
         if self._failing >> self.history.good & 1 and reported_certainty(posterior.no_culprit) >= self.settings.certainty:
             return SearchState(
@@ -201,7 +201,8 @@ class CulpritSearch:
         """
         ancestors = self.history.ancestors
         before = [
-            (ancestors[one] & self._usable).bit_length() - 1 for one in self.history.parents[next(iter_positions(suspects))]
+            (ancestors[parent] & self._usable).bit_length() - 1
+            for parent in self.history.parents[next(iter_positions(suspects))]
         ]
         return before, next(iter_positions(self.history.descendants[suspects.bit_length() - 1] & self._usable))
 
@@ -250,7 +251,9 @@ class CulpritSearch:
         This excludes the oldest commit, and any commit that builds to the same binaries as one of its parents.
         """
         unchanged = [
-            one for one in self.builds if any(self._has_same_binaries(one, parent) for parent in self.history.parents[one])
+            position
+            for position in self.builds
+            if any(self._has_same_binaries(position, parent) for parent in self.history.parents[position])
         ]
         return commits & ~to_commit_set([OLDEST, *unchanged])
 
@@ -386,4 +389,4 @@ class CulpritSearch:
 
 
 def _count_failures(runs: Mapping[int, CommitRuns]) -> int:
-    return sum(one.failed.runs for one in runs.values())
+    return sum(counts.failed.runs for counts in runs.values())

@@ -69,7 +69,7 @@ class Bisection:
             if state.next_run is None:
                 return f"The failure does not reproduce on this machine. {RESUME_HINT}" if state.outcome == "unfinished" else ""
             for name, end in (("bad", self.history.bad), ("good", self.history.good)):
-                if never_starts([one for one in trials if one.commit == self.history.commits[end].id]):
+                if never_starts([trial for trial in trials if trial.commit == self.history.commits[end].id]):
                     return f"The {name} build does not start. Fix the cause, or choose another commit with --{name}."
             if len(trials) >= runs:
                 return f"The budget of {format_count(runs, 'run')} is used up. {RESUME_HINT}"
@@ -116,9 +116,9 @@ class Bisection:
                 if untested and state.outcome in ("found", "one-of")
                 else ""
             ),
-            suspects=tuple(commits[one] for one in iter_positions(state.suspects.commits if state.suspects else 0)),
+            suspects=tuple(commits[position] for position in iter_positions(state.suspects.commits if state.suspects else 0)),
             certainty=state.suspects.certainty if state.suspects else None,
-            steps=tuple(commits[one] for step in state.steps for one in iter_positions(step.commits)),
+            steps=tuple(commits[position] for step in state.steps for position in iter_positions(step.commits)),
             notes=(*untested, *collect_search_notes(search, state), *notes),
             command=self._build_compare_command(search, state, documents_changed=documents_changed),
             runs=len(search.trials),
@@ -126,7 +126,7 @@ class Bisection:
             runs_without_verdict=len(undecided),
             most_common_problem=most_common_problem(undecided),
             builds=len(builds),
-            seconds=round(sum(one.seconds for one in search.trials) + sum(one.seconds for one in builds.values()), 3),
+            seconds=round(sum(trial.seconds for trial in search.trials) + sum(build.seconds for build in builds.values()), 3),
             tried=tuple(collect_tried_commits(search, state, {commit: build.problem for commit, build in builds.items()})),
         )
 
@@ -139,13 +139,13 @@ class Bisection:
 
     def _build_search(self) -> CulpritSearch:
         trials, builds = [self._apply_limit(trial) for trial in self.log.trials], self._builds_in_range()
-        mean_run_s = fmean(one.seconds for one in trials) if trials else 0
+        mean_run_s = fmean(trial.seconds for trial in trials) if trials else 0
         return CulpritSearch(
             self.history,
             self.settings,
             trials=trials,
             builds={self.history.position[commit]: build.identity for commit, build in builds.items()},
-            build_cost=fmean(one.seconds for one in builds.values()) / mean_run_s if mean_run_s and builds else 0,
+            build_cost=fmean(build.seconds for build in builds.values()) / mean_run_s if mean_run_s and builds else 0,
         )
 
     def _save_and_share(self, trial: CommitTrial) -> None:

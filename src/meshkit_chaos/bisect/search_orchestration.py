@@ -68,7 +68,9 @@ def find_failed_night(
     With ``new``, only a failure that directly follows a pass counts. A scenario that is requested by ``name`` may have passed
     since, because a rare failure does not occur in every nightly run. With ``good``, other branches are left out.
     """
-    scenarios, environment, _ = load_scenarios_and_environment(options.file, options.environment, lambda one: one.id == name)
+    scenarios, environment, _ = load_scenarios_and_environment(
+        options.file, options.environment, lambda candidate: candidate.id == name
+    )
     ids = [scenario.id for scenario in select_scenarios(scenarios.scenarios, patterns=[name] if name else [], tags=[])]
     with open_history(history) as opened_history:
         found = find_recorded_failures(
@@ -81,7 +83,7 @@ def find_failed_night(
     nights = [night for night in found if (night.first if new else night.current or name)]
     nights = [night for night in nights if not good or _is_in_line_with(options, night, good)]
     if len(nights) > 1:
-        others = (f"{one.failed.scenario} at {one.failed.subject.get('commit', '?')[:10]}" for one in nights[1:])
+        others = (f"{failure.failed.scenario} at {failure.failed.subject.get('commit', '?')[:10]}" for failure in nights[1:])
         logger.info(f"also failing, but not part of this search: {format_list(others)}")
     return next(iter(nights), None)
 
@@ -100,7 +102,7 @@ def describe_search(result: BisectResult, out: Path) -> str:
 
 def _is_in_line_with(options: CommitOptions, failure: RecordedFailure, good: str) -> bool:
     """Return whether a recorded failure's commit is an ancestor or a descendant of ``good``. True if unknown."""
-    failed, passed = (_list_ancestors(options.source or options.file.parent, one) for one in (failure.bad, good))
+    failed, passed = (_list_ancestors(options.source or options.file.parent, commit) for commit in (failure.bad, good))
     return not (failed and passed) or failed[0] in passed or passed[0] in failed
 
 

@@ -78,7 +78,7 @@ def collect_search_notes(search: CulpritSearch, state: SearchState) -> Iterator[
             "Check the machine, the scenario and its environment. If the last pass may have been luck, try an older --good "
             "commit."
         )
-    elif any(one.failed for one in good):
+    elif any(result.failed for result in good):
         yield f"The good build has failed too: {summarize_runs(good)}."
     if state.outcome == "not-reproduced":
         yield (
@@ -126,13 +126,15 @@ def _describe_commits(search: CulpritSearch, commits: CommitSet, *, first: Commi
 def _list_short_ids(search: CulpritSearch, commits: CommitSet, *, first: CommitSet = 0) -> str:
     """Format the short hashes of a set of commits as a list. A long list is cut, so it starts with those in ``first``."""
     positions = (*iter_positions(commits & first), *iter_positions(commits & ~first))
-    return format_list(search.history.commits[one].short for one in positions)
+    return format_list(search.history.commits[position].short for position in positions)
 
 
 def _results_for_commit(search: CulpritSearch, position: int) -> tuple[ObjectiveResult, ...]:
     """Return the results of the objective being bisected, from all conclusive runs of the commit at ``position``."""
     name = search.history.commits[position].id
-    return tuple(one.results[search.objective or next(iter(one.results))] for one in search.decided if one.commit == name)
+    return tuple(
+        trial.results[search.objective or next(iter(trial.results))] for trial in search.decided if trial.commit == name
+    )
 
 
 def collect_tried_commits(
@@ -154,10 +156,10 @@ def collect_tried_commits(
 
 def summarize_runs(runs: Sequence[ObjectiveResult]) -> str:
     """Summarize runs, such as ``3 of 9 runs failed; median 1.2–1.3 s, worst 4.1–4.2 s``."""
-    summary = f"{sum(one.failed for one in runs)} of {format_count(len(runs), 'run')} failed"
+    summary = f"{sum(result.failed for result in runs)} of {format_count(len(runs), 'run')} failed"
     # Each bound is ranked separately, because intervals that overlap have no order.
-    lows = sorted(one.lo for one in runs if one.lo is not None)
-    highs = sorted((one.hi for one in runs if one.lo is not None), key=lambda high: inf if high is None else high)
+    lows = sorted(result.lo for result in runs if result.lo is not None)
+    highs = sorted((result.hi for result in runs if result.lo is not None), key=lambda high: inf if high is None else high)
     times = list(zip(lows, highs, strict=True))
     return (
         f"{summary}; median {format_measured_time(*times[len(times) // 2])}, worst {format_measured_time(*times[-1])}"
@@ -171,7 +173,7 @@ def key_facts(result: BisectResult) -> list[tuple[str, str]]:
     facts = [("scenario", f"{result.scenario}, {result.objective}" if result.objective else result.scenario)]
     if result.outcome in ("found", "one-of"):
         for label, after in (("before", False), ("after", True)):
-            facts.append((label, summarize_runs([run for one in result.tried if one.after is after for run in one.runs])))
+            facts.append((label, summarize_runs([run for tried in result.tried if tried.after is after for run in tried.runs])))
     spent = (
         f"{format_count(result.runs, 'run')}, {format_count(result.builds, 'build')}, "
         f"{format_duration(round(result.seconds * 1e9))}"

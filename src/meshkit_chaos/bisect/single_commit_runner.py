@@ -129,7 +129,7 @@ class CommitRunner:
         build, varied = self.builds.known[commit.id], self.builds.recipe.varied
         names = [one_line(path) for path in build.borrowed if not path.endswith(".yaml")]
         if names and (
-            build.images or any(one.build or Path(name).is_relative_to(one.path) for name in names for one in varied)
+            build.images or any(binary.build or Path(name).is_relative_to(binary.path) for name in names for binary in varied)
         ):
             yield f"{commit.short} lacks {format_list(names)}, so it was built with the newest version."
 
@@ -142,7 +142,7 @@ class CommitRunner:
 
     def describe_releases(self, scenarios: Sequence[Scenario], old: Commit, new: Commit) -> Iterator[str]:
         """Yield a note on the releases from which two commits upgrade, if a scenario starts with the last release."""
-        first, second = (one_line(self.find_release(scenarios, self.release_of or one)) for one in (old, new))
+        first, second = (one_line(self.find_release(scenarios, self.release_of or commit)) for commit in (old, new))
         if not (first and second):
             return
         if self.release_of:
@@ -200,7 +200,7 @@ class CommitRunner:
             machine=this_machine(),
             seconds=(clock.monotonic_ns() - start_ns) / 1e9,
             problem=one_line(run_target.redactor.text(explain_undecided(verdict))),
-            started=not any(one.id == "deployed" and one.verdict == "not-run" for one in verdict.findings),
+            started=not any(finding.id == "deployed" and finding.verdict == "not-run" for finding in verdict.findings),
             cause=one_line(run_target.redactor.text(explain_indirect_failure(verdict))),
         )
 
@@ -214,7 +214,7 @@ def describe_trial(trial: CommitTrial, objective: str = "") -> str:
     results = [result for name, result in trial.results.items() if objective in ("", name)]
     if not results:
         return f"no verdict: {trial.problem}"
-    result = max(results, key=lambda one: one.failed)
+    result = max(results, key=lambda result: result.failed)
     return result.verdict + ("" if result.lo is None else f", {format_measured_time(result.lo, result.hi)}")
 
 
@@ -285,7 +285,7 @@ def _link_virtual_environments(folder: Path, repository: SourceRepository, workt
     """Make a path such as ``${environment.dir}/../.venv`` work in a worktree. Like any interpreter, it is in no commit."""
     if (inside := repository.relative_path(folder)) is None:
         return
-    for marker in (file for one in (inside, *inside.parents) for file in (repository.root / one).glob("*/pyvenv.cfg")):
+    for marker in (file for path in (inside, *inside.parents) for file in (repository.root / path).glob("*/pyvenv.cfg")):
         with suppress(FileExistsError, FileNotFoundError):
             (worktree / marker.parent.relative_to(repository.root)).symlink_to(marker.parent)
 

@@ -51,7 +51,11 @@ def comment_on_ticket(tracker: Tracker, report: NotifyAction, result: BisectResu
     """
     key = short_hash(report.key, result.scenario, result.outcome, result.suspects, result.steps)
     action = structs.replace(report, key=f"bisect:{key}", message=_build_message(result, cause=report.message.cause, link=link))
-    ticket = min((one for one in tracker.find_tickets(ticket_key(report)) if one.open), key=lambda one: one.order, default=None)
+    ticket = min(
+        (delivery for delivery in tracker.find_tickets(ticket_key(report)) if delivery.open),
+        key=lambda delivery: delivery.order,
+        default=None,
+    )
     if ticket is None:
         return
     if any(has_delivery_marker(text, delivery_key(action)) for text in tracker.comments(ticket.reference, since=0)):
@@ -85,7 +89,7 @@ def post_on_tickets(result: BisectResult, *, routes: Path, history: str, link: s
     routes_file = read_routes(routes)
     with open_history(history) as store, store.database.reading() as connection:
         sent = load_deliveries(connection)
-    for channel in (one.id for one in routes_file.routing.channels if one.keeps_tickets):
+    for channel in (configured.id for configured in routes_file.routing.channels if configured.keeps_tickets):
         for report in find_failure_reports(result, sent, channel=channel):
             with closing(open_channel(routes_file, channel)) as sender:
                 assert isinstance(sender, TicketSender)

@@ -164,7 +164,7 @@ def _compare_builds(
     notes += tuple(runner.describe_releases(scenarios, comparison.base, comparison.head))
     trials, stopped = _run_pairs(runner, scenarios, comparison)
     found = find_differences(
-        trials, {one.id: [item.id for item in one.objectives if not item.informational] for one in scenarios}
+        trials, {candidate.id: [item.id for item in candidate.objectives if not item.informational] for candidate in scenarios}
     )
     verdict, sentence = summarize_differences(found)
     notes += tuple(unvaried) if verdict != "fail" else ()
@@ -198,7 +198,7 @@ def _run_pairs(
     clock, rng = SystemClock(), random.Random(comparison.seed)  # noqa: S311  # not used for security
     start_ns = clock.monotonic_ns()
     for number in range(min(MAX_PAIRS, pair_count + pair_count // 2)):
-        for scenario in (one for one in scenarios if _needs_another_pair(trials[one.id], pair_count)):
+        for scenario in (candidate for candidate in scenarios if _needs_another_pair(trials[candidate.id], pair_count)):
             if comparison.time_budget is not None and clock.monotonic_ns() - start_ns >= comparison.time_budget.ns:
                 when = f"after {number} of {pair_count} pairs of runs"
                 when = when if number < pair_count else "before all pairs without a verdict were repeated"

@@ -91,7 +91,7 @@ def _has_other_launch_settings(runner: CommitRunner, old: Commit, first: Commit,
         return before is not after
     # Without its own version of that file, a commit is built from the newest paths.
     has_own_paths = own is not None and own.path.endswith(f"/{recipe.document}")
-    assumed = {one.name for one in recipe.varied if not has_own_paths and repository.has_source(Path(one.path), old)}
+    assumed = {binary.name for binary in recipe.varied if not has_own_paths and repository.has_source(Path(binary.path), old)}
     return _launch_settings(runner, before, assumed) != _launch_settings(runner, after, assumed)
 
 
@@ -107,9 +107,11 @@ def _load_environment(runner: CommitRunner, commit: Commit) -> EnvironmentDescri
 def _launch_settings(runner: CommitRunner, found: EnvironmentDescription, assumed_paths: set[str]) -> object:
     """Return a value that is equal for environment files that start the same programs in the same way."""
     found = with_variables(found, {name: text for name, text in runner.options.variables.items() if name in found.vars})
-    varied = {(one.name, bool(one.build)) for one in runner.builds.recipe.varied if one.name not in assumed_paths}
-    programs = [word for one in system_programs(found) for word in one.command[:1]]
-    programs += [one.path + one.digest for one in found.binaries.values() if (one.name, bool(one.build)) not in varied]
+    varied = {(binary.name, bool(binary.build)) for binary in runner.builds.recipe.varied if binary.name not in assumed_paths}
+    programs = [word for member in system_programs(found) for word in member.command[:1]]
+    programs += [
+        binary.path + binary.digest for binary in found.binaries.values() if (binary.name, bool(binary.build)) not in varied
+    ]
     joining = found.membership.env if found.membership else None
     settings = hash_settings(structs.replace(found, binaries={}))  # each commit is built with its own `binaries`
     return settings, [expand_variables(found, word) for word in programs], found.settings, joining

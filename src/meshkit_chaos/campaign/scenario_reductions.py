@@ -46,8 +46,12 @@ def with_single_objective(scenario: Scenario, objective: str) -> Scenario:
 def without_unused_indicators(scenario: Scenario) -> Scenario:
     """Return the scenario without the indicators and workloads that nothing refers to."""
     used = used_indicators(scenario)
-    scenario = structs.replace(scenario, indicators=tuple(one for one in scenario.indicators if one.name in used))
-    return structs.replace(scenario, workloads=tuple(one for one in scenario.workloads if one.name in scenario.named_workloads))
+    scenario = structs.replace(
+        scenario, indicators=tuple(indicator for indicator in scenario.indicators if indicator.name in used)
+    )
+    return structs.replace(
+        scenario, workloads=tuple(workload for workload in scenario.workloads if workload.name in scenario.named_workloads)
+    )
 
 
 def removable_step_ids(steps: Steps) -> tuple[str, ...]:
@@ -128,7 +132,7 @@ def _replace_step(scenario: Scenario, step_id: str, replacement: Steps) -> Scena
     """Return the scenario with one step replaced by other steps, and without indicators that become unused."""
     return without_unused_indicators(
         structs.replace(
-            scenario, steps=_transform_steps(scenario.steps, lambda one: replacement if one.id == step_id else (one,))
+            scenario, steps=_transform_steps(scenario.steps, lambda step: replacement if step.id == step_id else (step,))
         )
     )
 
@@ -141,14 +145,17 @@ def _simplify_step(step: Step) -> Iterator[tuple[str, Steps]]:
             if step.jitter.ns:
                 yield f"{step.id} without jitter", (structs.replace(step, jitter=Duration(0)),)
         case ParallelStep():
-            yield f"{step.id} in sequence instead of in parallel", tuple(one for branch in step.branches for one in branch)
+            yield (
+                f"{step.id} in sequence instead of in parallel",
+                tuple(candidate for branch in step.branches for candidate in branch),
+            )
         case WaitStep() if step.jitter.ns:
             yield f"{step.id} without jitter", (structs.replace(step, jitter=Duration(0)),)
         case FaultStep():
             if step.ramp is not None:
                 yield f"{step.id} without its ramp", (structs.replace(step, ramp=None),)
-            for key, one in step.wait_conditions:
-                yield f"{step.id} without waiting for {one.until}", (structs.replace(step, **{key: None}),)
+            for key, wait in step.wait_conditions:
+                yield f"{step.id} without waiting for {wait.until}", (structs.replace(step, **{key: None}),)
             if step.target.share is not None:
                 yield (
                     f"{step.id} on one member",

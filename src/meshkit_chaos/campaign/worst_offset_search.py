@@ -68,7 +68,7 @@ def find_worst_run(verdicts: Iterable[Verdict]) -> tuple[Verdict, Finding] | Non
         for finding in verdict.findings
         if not finding.informational and _has_measurement(finding)
     ]
-    return max(found, key=lambda one: _severity_key(one[1]), default=None)
+    return max(found, key=lambda pair: _severity_key(pair[1]), default=None)
 
 
 def _has_measurement(finding: Finding) -> bool:

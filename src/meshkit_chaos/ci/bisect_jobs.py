@@ -45,8 +45,8 @@ def export_recent_results(job: TrustedJob) -> None:
     """Copy the last two weeks of this branch's results into ``chaos-gate``, if the pipeline run's commit has failed."""
     with job.open_history() as history:
         recent = history.invocations(since=history.clock.wall_ns() - _RECENT.ns)
-    own = [one for one in recent if one.subject.get("branch", "") == job.context.branch]
-    if any(one.verdict != "pass" and one.subject.get("commit") == job.context.commit for one in own):
+    own = [past for past in recent if past.subject.get("branch", "") == job.context.branch]
+    if any(past.verdict != "pass" and past.subject.get("commit") == job.context.commit for past in own):
         folder, names = job.workspace / RECENT_RESULTS, [invocation.invocation for invocation in own]
 
         def export() -> int:

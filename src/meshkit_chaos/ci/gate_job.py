@@ -184,10 +184,12 @@ def _describe_binaries(job: TrustedJob, decision: Decision) -> dict[str, str]:
     """Return the digests of the binaries whose results opened the gate, and the id of the newest CI run that built them all."""
     used = {item.invocation for item in decision.items}
     with job.open_history() as history:
-        commits = {one.subject.get("commit", "") for one in history.invocations() if one.invocation in used}
-        results = [one for commit in commits for one in history.results(ResultQuery(subject={"commit": commit}))]
-    results = sorted((one for one in results if not one.simulated), key=lambda one: one.at, reverse=True)
-    passed = (deployed_digests(one) for one in results if one.verdict == "pass" or one.invocation in used)
+        commits = {
+            invocation.subject.get("commit", "") for invocation in history.invocations() if invocation.invocation in used
+        }
+        results = [result for commit in commits for result in history.results(ResultQuery(subject={"commit": commit}))]
+    results = sorted((result for result in results if not result.simulated), key=lambda result: result.at, reverse=True)
+    passed = (deployed_digests(result) for result in results if result.verdict == "pass" or result.invocation in used)
     digests = set(decision.digests.values()) if decision.digests else set[str]().union(*passed)
     return {"digest": ",".join(sorted(digests)), "run": _find_building_run(results, digests)}
 

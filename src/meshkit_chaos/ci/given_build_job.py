@@ -81,7 +81,7 @@ def plan_given_build(
 ) -> list[tuple[Target, list[DefinedScenario]]]:
     """Return the target and the scenarios of each ``run`` command. ``is_named``: the user chose the environment."""
     chosen = choose_scenarios(git, policy, git.required.defined, patterns=options.scenarios)
-    return [one for one in _assign(git, chosen, targets, is_named=is_named) if _can_test(git, *one, options)]
+    return [pair for pair in _assign(git, chosen, targets, is_named=is_named) if _can_test(git, *pair, options)]
 
 
 def _require_review(git: GitScenarios) -> None:
@@ -108,7 +108,7 @@ def _assign(
     git: GitScenarios, chosen: Sequence[DefinedScenario], targets: list[Target], *, is_named: bool
 ) -> Iterator[tuple[Target, list[DefinedScenario]]]:
     """Yield each version of a scenario file with each target on which this job must run it."""
-    places, clusters = git.required.places, {one.cluster.id: one for one in targets if one.cluster}
+    places, clusters = git.required.places, {target.cluster.id: target for target in targets if target.cluster}
     required = targets
     if places and not is_named:  # the build's branch may have other environments than the pipeline's
         required = [
@@ -117,7 +117,9 @@ def _assign(
             if (own := clusters.get(place.cluster, None if place.cluster else Target()))
         ]
     is_first_job = not (places and places[0].cluster) or places[0].cluster in clusters
-    for _, group in groupby(sorted(chosen, key=lambda one: (one.file, one.commit)), key=lambda one: (one.file, one.commit)):
+    for _, group in groupby(
+        sorted(chosen, key=lambda defined: (defined.file, defined.commit)), key=lambda defined: (defined.file, defined.commit)
+    ):
         scenarios = list(group)
         if is_named or scenarios[0].file in git.required.project_files:
             yield from ((target, scenarios) for target in required)

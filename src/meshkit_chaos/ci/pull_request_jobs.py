@@ -99,8 +99,8 @@ def _run_scenario_tests(steps: Steps, project: ProjectSettings) -> int:
 
 def _warn_about_unknown_objectives(project: ProjectSettings, overrides: Overrides) -> None:
     """Warn about unexpired overrides that may be misspelt. They are no error, because they can be for an older commit."""
-    scenarios = (one for name in project.scenarios for one in load_scenarios_alone(Path(name)).scenarios)
-    known = {(one.id, objective.id) for one in scenarios for objective in one.objectives}
+    scenarios = (scenario for name in project.scenarios for scenario in load_scenarios_alone(Path(name)).scenarios)
+    known = {(scenario.id, objective.id) for scenario in scenarios for objective in scenario.objectives}
     for entry in overrides.entries:
         if entry.expires > SystemClock().wall_ns() and (entry.scenario, entry.objective) not in known:
             logger.warning(

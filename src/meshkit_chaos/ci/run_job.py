@@ -79,7 +79,7 @@ class RunJobOptions:
 def select_targets(project: ProjectSettings, environment: str | None, cluster: str | None) -> list[Target]:
     """Return the targets of one job. Raises UsageError."""
     targets = list_targets(project, environment, cluster)
-    if len(targets) > 1 and any(one.secrets or one.secret_files for one in project.clusters):
+    if len(targets) > 1 and any(listed.secrets or listed.secret_files for listed in project.clusters):
         raise UsageError("each cluster has its own secrets, so it needs its own job", hint="add --cluster ID")
     return targets
 
@@ -89,15 +89,17 @@ def list_targets(project: ProjectSettings, environment: str | None, cluster: str
     if environment and not cluster:
         return [Target(environment=environment)]
     clusters = [
-        Target(environment=environment or one.environment, cluster=one) for one in project.clusters if cluster in (None, one.id)
+        Target(environment=environment or listed.environment, cluster=listed)
+        for listed in project.clusters
+        if cluster in (None, listed.id)
     ]
     if cluster and not clusters:
-        known = ", ".join(one.id for one in project.clusters) or "none"
+        known = ", ".join(listed.id for listed in project.clusters) or "none"
         raise UsageError(
             f"the project has no cluster {cluster!r}",
             hint=f"available: {known}; a release branch needs a copy of a newer cluster's entry and environment file",
         )
-    return clusters or [Target(environment=one) for one in project.environments] or [Target()]
+    return clusters or [Target(environment=name) for name in project.environments] or [Target()]
 
 
 def with_trigger(options: RunJobOptions, job: JobContext) -> RunJobOptions:
@@ -153,8 +155,10 @@ def _run_series(
             continue
         results, file = read_results(out), str(run.target.file)
         matching = select_series(left, results, target.environment_of(file))
-        left = [one for one in left if one not in matching]
-        for series in {one.scenario: one for one in reversed(matching)}.values():  # the longest one covers the others
+        left = [pending for pending in left if pending not in matching]
+        for series in {
+            pending.scenario: pending for pending in reversed(matching)
+        }.values():  # the longest one covers the others
             for timing in plan_series(series, results, deadline=deadline, retries=options.retries):
                 if ends_early(steps, file):
                     return
@@ -280,10 +284,12 @@ def select_by_file(project: ProjectSettings, options: RunJobOptions) -> dict[str
     files = {name: load_scenarios_alone(Path(name)).scenarios for name in project.scenarios}
     everything = [scenario for scenarios in files.values() for scenario in scenarios]
     if not select_scenarios(everything, patterns=options.scenarios, tags=tags, from_all_files=True):
-        raise CannotRun(f"nothing was run: the selection matches none of {', '.join(one.id for one in everything)}")
+        raise CannotRun(f"nothing was run: the selection matches none of {', '.join(candidate.id for candidate in everything)}")
     selections, before = {}, 0
     for name, scenarios in files.items():
-        patterns = [one for one in options.scenarios if any(fnmatchcase(scenario.id, one) for scenario in scenarios)]
+        patterns = [
+            pattern for pattern in options.scenarios if any(fnmatchcase(scenario.id, pattern) for scenario in scenarios)
+        ]
         count = len(select_scenarios(scenarios, patterns=patterns, tags=tags)) if patterns or not options.scenarios else 0
         shard = options.shard or Shard(1, 1)
         number = (shard.number - 1 - before) % shard.total + 1  # each file continues where the previous one ended

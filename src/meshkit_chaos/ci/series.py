@@ -53,8 +53,10 @@ def write_series(job: TrustedJob) -> None:
     subject = Subject(pairs={"commit": commit} | ({"branch": branch} if branch else {}))
     with open_history(job.history, artifacts=job.artifacts) as history:
         series = find_open_series(open_sources(history, history, policy, subject, now=SystemClock().wall_ns(), ref=job.ref))
-    for one in series:
-        logger.info(f"{one.scenario} failed recently, and needs {format_count(one.runs, 'more passing run')} {one.place}")
+    for pending in series:
+        logger.info(
+            f"{pending.scenario} failed recently, and needs {format_count(pending.runs, 'more passing run')} {pending.place}"
+        )
     (job.workspace / SERIES).parent.mkdir(exist_ok=True)
     (job.workspace / SERIES).write_bytes(encode_pretty(SeriesFile(commit=commit, series=tuple(series))))
 
@@ -82,8 +84,10 @@ def select_series(series: Sequence[OpenSeries], results: Results, environment: s
         Place(cluster=results.started.subject.get("cluster", ""), path=path),
         ("", checkout.name_of(results.started.file)),
     )
-    passed = {one.scenario for one in results.verdict.scenarios if one.verdict == "pass"}
-    return [one for one in series if one.scenario in passed and one.file in files and one.place.contains(place)]
+    passed = {repetition.scenario for repetition in results.verdict.scenarios if repetition.verdict == "pass"}
+    return [
+        pending for pending in series if pending.scenario in passed and pending.file in files and pending.place.contains(place)
+    ]
 
 
 def plan_series(series: OpenSeries, results: Results, *, deadline: int, retries: int | None) -> Iterator[Timing]:
@@ -103,7 +107,9 @@ def plan_series(series: OpenSeries, results: Results, *, deadline: int, retries:
 
     seed = max(run.seed for run in runs) + 1  # consecutive seeds spread the offsets evenly
     defined = load_scenarios_alone(Path(results.started.file)).scenarios
-    fixed = next((one.spread.ns for one in defined if one.id == series.scenario), 0)  # `--spread` cannot widen it
+    fixed = next(
+        (scenario.spread.ns for scenario in defined if scenario.id == series.scenario), 0
+    )  # `--spread` cannot widen it
     if (offset := series.first_offset) is not None and offset <= (fixed or offset):
         if count_fitting(1) < 1:
             return

@@ -81,10 +81,11 @@ def _format_result(file: Path, result: HistoryResult) -> Iterator[str]:
     yield f"{_SYMBOLS[result.verdict]} {file}: {result.verdict}: {result.describe()}"
     for anomaly in result.anomalies:
         yield f"  {anomaly.kind}:"
-        for one in anomaly.witness:
-            lines = f"line {one.start}" if one.end == NEVER else f"lines {one.start}-{one.end}"
-            key = "" if one.key is None else f"  key {format_value(one.key)}"
-            yield f"    {lines:<18} process {one.process}{key}  {one.f} {format_value(one.value)}  {one.outcome}"
+        for operation in anomaly.witness:
+            lines = f"line {operation.start}" if operation.end == NEVER else f"lines {operation.start}-{operation.end}"
+            key = "" if operation.key is None else f"  key {format_value(operation.key)}"
+            call = f"{operation.f} {format_value(operation.value)}"
+            yield f"    {lines:<18} process {operation.process}{key}  {call}  {operation.outcome}"
 
 
 def _serialize_result(file: Path, result: HistoryResult) -> dict[str, Any]:
@@ -95,8 +96,8 @@ def _serialize_result(file: Path, result: HistoryResult) -> dict[str, Any]:
         "operations": result.operations,
         "acknowledged": result.acknowledged,
         "anomalies": [
-            {"kind": one.kind, "count": len(one.affected), "witness": list(map(_serialize_operation, one.witness))}
-            for one in result.anomalies
+            {"kind": anomaly.kind, "count": len(anomaly.affected), "witness": list(map(_serialize_operation, anomaly.witness))}
+            for anomaly in result.anomalies
         ],
     }
 

@@ -13,10 +13,10 @@ def with_stored_commit(history: HistoryReader, labels: dict[str, str]) -> dict[s
     """Return build labels with the commit spelled as in the history. A name that matches several commits stays as it is."""
     if not (name := labels.get("commit")):
         return labels
-    stored = dict.fromkeys(one.subject.get("commit", "") for one in history.invocations())
+    stored = dict.fromkeys(invocation.subject.get("commit", "") for invocation in history.invocations())
     if name in stored:
         return labels
     commit = full_hash(name, Path()) or name
-    matches = [one for one in stored if is_same_commit(one, commit)]
-    is_unique = matches and all(is_same_commit(one, max(matches, key=len)) for one in matches)
+    matches = [label for label in stored if is_same_commit(label, commit)]
+    is_unique = matches and all(is_same_commit(label, max(matches, key=len)) for label in matches)
     return labels | {"commit": matches[0]} if is_unique else labels

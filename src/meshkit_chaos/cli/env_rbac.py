@@ -57,9 +57,12 @@ def rbac_command(
     """
     loaded = [load_for_plan(file, environment, selection_filter(selection, tags)) for file in scenario_files]
     described = loaded[0][1]
-    if other := next((one.path for _, one in loaded if Path(one.path).resolve() != Path(described.path).resolve()), ""):
+    if other := next(
+        (description.path for _, description in loaded if Path(description.path).resolve() != Path(described.path).resolve()),
+        "",
+    ):
         raise UsageError(f"the files name different environments, {described.path} and {other}", hint="choose one with --env")
-    chosen = select_scenarios([one for file, _ in loaded for one in file.scenarios], patterns=selection, tags=tags)
+    chosen = select_scenarios([scenario for file, _ in loaded for scenario in file.scenarios], patterns=selection, tags=tags)
     if not chosen:
         raise UsageError("no scenario was selected", hint="`meshkit-chaos plan` lists the scenarios")
     described = with_variables(described, parse_key_values(given, option="--var"))

@@ -26,7 +26,7 @@ def export_history_command(place: Path, workload: str | None, form: str) -> int:
     RUN is the directory of one run, or a results directory with only one. `time` is in nanoseconds since the run began.
     """
     del form
-    folders = [place] if (place / JOURNAL).is_file() else sorted(one.parent for one in place.glob(f"{RUNS}/*/*/{JOURNAL}"))
+    folders = [place] if (place / JOURNAL).is_file() else sorted(path.parent for path in place.glob(f"{RUNS}/*/*/{JOURNAL}"))
     if len(folders) != 1:
         hint = f"pass one of them, such as {folders[0]}" if folders else "pass a directory that `meshkit-chaos run` wrote"
         raise UsageError(f"{place} contains {len(folders)} runs; expected one", hint=hint)

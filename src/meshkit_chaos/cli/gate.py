@@ -162,13 +162,17 @@ def backtest_command(policy: Path, history: str, last: str | None, form: str) ->
     with open_history(history) as reader:
         found = run_backtest(reader, rules, since=since, history=reader)
     if form == "json":
-        blocked = [to_plain_data(one) for one in found.blocked]
+        blocked = [to_plain_data(decision) for decision in found.blocked]
         click.echo(format_json({"sentence": found.sentence, "replayed": len(found.replayed), "blocked": blocked}))
     else:
         click.echo(found.sentence)
-        for one in found.blocked:
-            subject = ", ".join(f"{key}={value}" for key, value in one.subject.items())
-            click.echo(one_line(f"{format_iso(one.at)} exit {one.decision.exit_code}: {one.decision.sentence} ({subject})"))
+        for replayed in found.blocked:
+            subject = ", ".join(f"{key}={value}" for key, value in replayed.subject.items())
+            click.echo(
+                one_line(
+                    f"{format_iso(replayed.at)} exit {replayed.decision.exit_code}: {replayed.decision.sentence} ({subject})"
+                )
+            )
     return 0 if found.replayed else EXIT_UNDECIDED
 
 
@@ -186,9 +190,9 @@ def self_test_command(policy: Path, form: str) -> int:
     if form == "json":
         click.echo(format_json(to_plain_data(test)))
     else:
-        for one in test.planted:
-            about = f" ({one.scenario})" if one.scenario else ""
-            click.echo(f"{'OPENED' if one.opened else 'blocked'}  {one_line(one.situation + about)}")
+        for case in test.planted:
+            about = f" ({case.scenario})" if case.scenario else ""
+            click.echo(f"{'OPENED' if case.opened else 'blocked'}  {one_line(case.situation + about)}")
     if not test.control.open:
         logger.warning(f"this policy can never open the gate, so the self-test proves nothing: {test.control.sentence}")
         return EXIT_UNDECIDED

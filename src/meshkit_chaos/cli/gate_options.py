@@ -46,7 +46,8 @@ def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
     files: list[str] = []
     for digest in digests:
         if any(
-            all(one and (Path(one).is_file() or Path(one).is_dir()) for one in paths) for paths in ([digest], digest.split("+"))
+            all(path and (Path(path).is_file() or Path(path).is_dir()) for path in paths)
+            for paths in ([digest], digest.split("+"))
         ):
             files.append(file_sha256(Path(digest)))
         elif re.fullmatch(r"(?:sha256:)?[0-9a-fA-F]{64}", digest):

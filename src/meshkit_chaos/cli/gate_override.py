@@ -147,8 +147,8 @@ def revoke_command(name: str, reason: str, by: str, overrides: Path) -> int:
     The command appends an entry to the overrides file, and removes nothing. The revocation takes effect after it is merged into
     the protected branch.
     """
-    if name not in {one.id for one in read_overrides_file(overrides).entries}:
-        known = ", ".join(one.id for one in read_overrides_file(overrides).entries) or "none"
+    if name not in {override.id for override in read_overrides_file(overrides).entries}:
+        known = ", ".join(override.id for override in read_overrides_file(overrides).entries) or "none"
         raise UsageError(
             f"{overrides} contains no override {name!r}",
             hint=f"available: {known}; to revoke an override of another branch, check out that branch first",
@@ -167,9 +167,9 @@ def _print_statement(file: Path, override_id: str | None, scenario: str, objecti
     """
     found = next(
         (
-            one
-            for one in read_overrides_file(file).entries
-            if one.id == override_id and (one.scenario, one.objective) == (scenario, objective)
+            override
+            for override in read_overrides_file(file).entries
+            if override.id == override_id and (override.scenario, override.objective) == (scenario, objective)
         ),
         None,
     )

@@ -126,11 +126,15 @@ def list_command(history: str, artifacts: str | None, subject: tuple[str, ...], 
     labels = parse_key_values(subject, option="--subject")
     with open_history(history, artifacts=artifacts) as opened:
         wanted = with_stored_commit(opened, labels).items()
-        found = [one for one in opened.invocations() if wanted <= one.subject.items()]
-        simulated = opened.simulated([one.invocation for one in found[:limit]])
+        found = [invocation for invocation in opened.invocations() if wanted <= invocation.subject.items()]
+        simulated = opened.simulated([invocation.invocation for invocation in found[:limit]])
         experiments = _find_experiments(opened, found[:limit], dict(wanted)) if form != "json" else {}
     if form == "json":
-        click.echo(format_json([{**to_plain_data(one), "simulated": one.invocation in simulated} for one in found[:limit]]))
+        click.echo(
+            format_json(
+                [{**to_plain_data(invocation), "simulated": invocation.invocation in simulated} for invocation in found[:limit]]
+            )
+        )
         return 0
     for line in invocation_lines(found[:limit], simulated=simulated, experiments=experiments) if found else ():
         click.echo(line)
@@ -145,8 +149,10 @@ def _find_experiments(history: History, invocations: list[PastInvocation], subje
     """Describe, by invocation, the files that a developer ran instead of the labelled commit's."""
     if not invocations:
         return {}
-    results = history.results(ResultQuery(subject=subject, since=min(one.at for one in invocations), invalidated=True))
-    return {one.invocation: one.context.describe_experiment() for one in results if one.context.is_experiment}
+    results = history.results(
+        ResultQuery(subject=subject, since=min(invocation.at for invocation in invocations), invalidated=True)
+    )
+    return {result.invocation: result.context.describe_experiment() for result in results if result.context.is_experiment}
 
 
 @history_command.command("show", epilog="Example: meshkit-chaos history show latest")
@@ -158,7 +164,7 @@ def show_command(name: str, history: str, artifacts: str | None, form: str) -> i
     with open_history(history, artifacts=artifacts) as opened:
         invocation, scenarios = _load_invocation(opened, name)
         marks = opened.marks(name)
-    runs = [run for one in scenarios for run in one.runs if run.run == name]
+    runs = [run for result in scenarios for run in result.runs if run.run == name]
     if form == "json":
         whole = {"invocation": to_plain_data(invocation), "scenarios": to_plain_data(scenarios)}
         click.echo(format_json({**to_plain_data(runs[0]), "marks": marks} if runs else whole))
@@ -219,11 +225,11 @@ def trend_command(
         )
         known = () if found else opened.known()
     if not found:
-        known_ids = ", ".join(one.scenario for one in known) or "none"
+        known_ids = ", ".join(result.scenario for result in known) or "none"
         raise UsageError(
             f"the history has no matching result for the scenario {scenario!r}", hint=f"known scenarios: {known_ids}"
         )
-    names = {one.name for past in found for run in past.runs for one in run.objectives}
+    names = {objective.name for past in found for run in past.runs for objective in run.objectives}
     if objective is not None and objective not in names:
         raise UsageError(f"{scenario} has no objective {objective!r}", hint=f"available: {', '.join(sorted(names)) or 'none'}")
     click.echo(
@@ -250,11 +256,11 @@ def _build_trend_rows(results: tuple[PastScenario, ...], objective: str | None) 
         }
         | ({"experiment": past.context.describe_experiment()} if past.context.is_experiment else {})
         | ({} if run.moment is None else {"moment": run.moment, "spread": run.spread})
-        | to_plain_data(one)
+        | to_plain_data(measured)
         for past in reversed(results)
         for run in past.runs
-        for one in run.objectives
-        if objective in (None, one.name)
+        for measured in run.objectives
+        if objective in (None, measured.name)
     ]
 
 
@@ -286,8 +292,8 @@ def _find_results(history: History, selector: str) -> tuple[PastScenario, ...]:
     if "=" not in selector:
         _, scenarios = _load_invocation(history, selector)
         scenarios = apply_current_ids(scenarios, current_ids(history.known()))
-        matching_runs = [(one, run) for one in scenarios for run in one.runs if run.run == selector]
-        return tuple(msgspec.structs.replace(one, runs=(run,), objectives={}) for one, run in matching_runs) or scenarios
+        matching_runs = [(result, run) for result in scenarios for run in result.runs if run.run == selector]
+        return tuple(msgspec.structs.replace(result, runs=(run,), objectives={}) for result, run in matching_runs) or scenarios
     subject = with_stored_commit(history, parse_key_values([selector], option="subject"))
     found = _newest_of_commit(history, ResultQuery(subject=subject, newest=1))
     if not found:
@@ -295,19 +301,19 @@ def _find_results(history: History, selector: str) -> tuple[PastScenario, ...]:
             f"no result has the subject label {selector}",
             hint="`meshkit-chaos history list` shows the subject of each invocation",
         )
-    return found if "cluster" in subject else tuple(_find_deciding_result(history, one) for one in found)
+    return found if "cluster" in subject else tuple(_find_deciding_result(history, result) for result in found)
 
 
 def _newest_of_commit(history: History, query: ResultQuery) -> tuple[PastScenario, ...]:
     """Return the newest result of each scenario, and prefer those that ran the labelled commit's own files."""
     found = query_with_current_ids(history, query)
-    if not any(one.context.is_experiment for one in found):
+    if not any(result.context.is_experiment for result in found):
         return found
     every = query_with_current_ids(history, ResultQuery(subject=query.subject))
-    own = {one.scenario: one for one in reversed(every) if not one.context.is_experiment}
-    for name in sorted({one.scenario for one in found} - set(own)):
+    own = {result.scenario: result for result in reversed(every) if not result.context.is_experiment}
+    for name in sorted({result.scenario for result in found} - set(own)):
         logger.warning(f"warning: every matching result of {name} ran with files that are not those of its commit")
-    return tuple(own.get(one.scenario, one) for one in found)
+    return tuple(own.get(result.scenario, result) for result in found)
 
 
 def _find_deciding_result(history: History, newest: PastScenario) -> PastScenario:
@@ -315,4 +321,4 @@ def _find_deciding_result(history: History, newest: PastScenario) -> PastScenari
     if not cluster_of(newest) and newest.verdict in ("pass", "fail"):
         return newest
     results = query_with_current_ids(history, ResultQuery(scenarios=(newest.scenario,), subject=build_labels(newest)))
-    return deciding_result([one for one in results if not one.context.is_experiment]) or newest
+    return deciding_result([result for result in results if not result.context.is_experiment]) or newest

@@ -109,6 +109,6 @@ def list_command(history: str, artifacts: str | None, form: str) -> int:
     if form == "json":
         click.echo(format_json(to_plain_data(held)))
     else:
-        for one in held:
-            click.echo(f"{one.name}  {one.holder}  token {one.token}  for {Duration(one.left // 10**9 * 10**9)}")
+        for lease in held:
+            click.echo(f"{lease.name}  {lease.holder}  token {lease.token}  for {Duration(lease.left // 10**9 * 10**9)}")
     return 0

@@ -92,10 +92,10 @@ def repair_command(remote: str | None, history: str, artifacts: str | None, form
     with open_history(history, artifacts=artifacts, make=bool(remote)) as opened:
         repairs = list(repair_history(opened, remote))
     if form == "json":
-        click.echo(format_json([{"store": one.where, "name": one.name, "action": one.action} for one in repairs]))
+        click.echo(format_json([{"store": repair.where, "name": repair.name, "action": repair.action} for repair in repairs]))
         return 0
-    for one in repairs:
-        click.echo(f"{one.where}: {one.name}: {one.action}")
+    for repair in repairs:
+        click.echo(f"{repair.where}: {repair.name}: {repair.action}")
     click.echo(f"{format_count(len(repairs), 'file')} repaired" if repairs else "nothing to repair")
     return 0
 

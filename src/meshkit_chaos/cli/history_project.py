@@ -43,7 +43,7 @@ def project_command(name: str | None, history: str, artifacts: str | None, remot
             registered = (
                 registered if name is None else register_in_index(opened.database, _build_main_area_owner(name, registered))
             )
-    rows = [(one.name, one.repository, one.area) for one in reversed(active_entries(registered))]
+    rows = [(project.name, project.repository, project.area) for project in reversed(active_entries(registered))]
     if form == "json":
         click.echo(format_json([dict(zip(("name", "repository", "area"), row, strict=True)) for row in rows]))
     elif rows:

@@ -37,7 +37,10 @@ def faults_command(form: str) -> int:
         for kind, fault in CATALOGUE.items()
     ]
     rows = [
-        (kind, fault.summary + (f" [{', '.join(one.name for one in fault.parameters)}]" if fault.parameters else ""))
+        (
+            kind,
+            fault.summary + (f" [{', '.join(parameter.name for parameter in fault.parameters)}]" if fault.parameters else ""),
+        )
         for kind, fault in CATALOGUE.items()
     ]
     for kind, package in installed_plugins("faults", built_in=set(CATALOGUE)).items():
@@ -74,7 +77,10 @@ def scenarios_command(selection: tuple[str, ...], file: Path, tags: tuple[str, .
         ]
         click.echo(format_json(data))
     elif chosen:
-        rows = [(one.id, ",".join(faults[one.id]) or "-", ",".join(one.tags) or "-", one_line(one.title)) for one in chosen]
+        rows = [
+            (candidate.id, ",".join(faults[candidate.id]) or "-", ",".join(candidate.tags) or "-", one_line(candidate.title))
+            for candidate in chosen
+        ]
         click.echo("\n".join(format_table([("ID", "FAULTS", "TAGS", "TITLE"), *rows])))
     else:
         logger.warning("no scenario was selected")

@@ -109,7 +109,7 @@ def _format_results(results: list[dict[str, Any]]) -> Iterator[str]:
         run_results = [mutant for mutant in results if mutant["run"] == run]
         for objective in dict.fromkeys(mutant["objective"] for mutant in run_results):
             yield f"  {objective}"
-            for mutant in (one for one in run_results if one["objective"] == objective):
+            for mutant in (mutant for mutant in run_results if mutant["objective"] == objective):
                 columns = f"{mutant['mutation']:<15} {mutant['verdict']:<12} {_explain_pass(mutant)}"
                 yield f"    {_get_symbol(mutant)} {columns}".rstrip()
 

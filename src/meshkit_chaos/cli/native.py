@@ -158,10 +158,14 @@ def compare_command(then: str, now: str, history: str, max_growth: str | None, f
     if not found:
         logger.warning("there is no binary on either side")
         return EXIT_NOTHING_COMPARED
-    grown = [one.name for one in found if limit is not None and one.growth is not None and one.growth > limit]
+    grown = [
+        difference.name
+        for difference in found
+        if limit is not None and difference.growth is not None and difference.growth > limit
+    ]
     for name in grown:
         logger.warning(f"{name} grew by more than {max_growth}")
-    return EXIT_REJECTED if grown or any(one.worse for one in found) else 0
+    return EXIT_REJECTED if grown or any(difference.worse for difference in found) else 0
 
 
 def _load_binary_facts(source: str, history: str) -> dict[str, BinaryFacts | None]:
@@ -175,7 +179,7 @@ def _load_binary_facts(source: str, history: str) -> dict[str, BinaryFacts | Non
     file = path / BUILD_RESULT_FILE if path.is_dir() else path
     if file.suffix != ".json":
         return {file.name: verify(file)}
-    return {one.name: one.facts for one in read_build_report(file).binaries}
+    return {binary.name: binary.facts for binary in read_build_report(file).binaries}
 
 
 def _load_binaries_from_history(subject: str, history: str) -> dict[str, BinaryFacts | None]:

@@ -141,9 +141,9 @@ def _choose_hold(kind: str, hold_option: str | None, objectives: Sequence[Object
     if hold_option is not None:
         return parse_duration_option(hold_option, option="--hold")
     limits = [
-        one.within.ns + 10**9
-        for one in objectives
-        if OBJECTIVE_TYPES[one.form].starts_at == "injection" and one.within is not None
+        sketch.within.ns + 10**9
+        for sketch in objectives
+        if OBJECTIVE_TYPES[sketch.form].starts_at == "injection" and sketch.within is not None
     ]
     return Duration(max([Duration.parse(_MIN_DEFAULT_HOLD).ns, *limits]))
 

@@ -68,14 +68,14 @@ def status_command(history: str, artifacts: str | None, every: bool, form: str) 
     with open_history(history, artifacts=artifacts) as opened:
         outbox = Outbox(opened.database)
         now, entries = outbox.current_time(), outbox.entries()
-    shown = [one for one in entries if every or one.needs_attention(now) or one.delivery.state == "pending"]
-    wrong = sum(one.needs_attention(now) for one in entries)
+    shown = [row for row in entries if every or row.needs_attention(now) or row.delivery.state == "pending"]
+    wrong = sum(row.needs_attention(now) for row in entries)
     if form == "json":
-        click.echo(format_json([serialize_outbox_entry(one, now) for one in shown]))
+        click.echo(format_json([serialize_outbox_entry(row, now) for row in shown]))
     else:
         for line in _format_outbox_table(shown, now):
             click.echo(line)
-        delivered = sum(one.delivery.state == "delivered" for one in entries)
+        delivered = sum(row.delivery.state == "delivered" for row in entries)
         logger.info(f"{delivered} delivered, {format_count(len(shown), 'row')} shown, {wrong} overdue, uncertain or failed")
     return EXIT_UNDELIVERED if wrong else 0
 
@@ -83,16 +83,16 @@ def status_command(history: str, artifacts: str | None, every: bool, form: str) 
 def _format_outbox_table(entries: list[OutboxRow], now: int) -> list[str]:
     rows = [
         (
-            format_utc_minute(one.delivery.action.at),
-            "held" if one.held else one.delivery.display_state,
-            one.delivery.action.channel,
-            one.delivery.action.occasion,
-            str(one.delivery.attempts),
-            one.delivery.action.message.title,
-            one.delivery.action.key,
-            one.delivery.error + format_next_attempt(one, now),
+            format_utc_minute(row.delivery.action.at),
+            "held" if row.held else row.delivery.display_state,
+            row.delivery.action.channel,
+            row.delivery.action.occasion,
+            str(row.delivery.attempts),
+            row.delivery.action.message.title,
+            row.delivery.action.key,
+            row.delivery.error + format_next_attempt(row, now),
         )
-        for one in entries
+        for row in entries
     ]
     header = ("when (UTC)", "state", "channel", "occasion", "tried", "title", "key", "why")
     return align_columns([header, *rows]) if rows else []

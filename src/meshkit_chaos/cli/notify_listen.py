@@ -33,9 +33,11 @@ def listen_command(channel: str, routes: Path, address: Path | None, count: int 
     The receiver listens on a free loopback port. It rejects and reports messages with an invalid signature.
     """
     routes_file = read_routes(routes)
-    found = next((one for one in routes_file.routing.channels if one.id == channel), None)
+    found = next((configured for configured in routes_file.routing.channels if configured.id == channel), None)
     if not isinstance(found, Webhook):
-        names = ", ".join(one.id for one in routes_file.routing.channels if isinstance(one, Webhook)) or "none"
+        names = (
+            ", ".join(configured.id for configured in routes_file.routing.channels if isinstance(configured, Webhook)) or "none"
+        )
         raise UsageError(f"{routes} has no webhook {channel!r}", hint=f"available: {names}")
     secret = routes_file.secrets.read(found.secret, purpose=f"the secret of {channel}")
     try:

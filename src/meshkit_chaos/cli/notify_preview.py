@@ -73,8 +73,8 @@ def preview_command(
     made, used = [read_decision_file(file, project) for file in decisions], read_override_decisions(decisions, project)
     later = build_gate_triggers(routes_file.routing, made, overrides, override_decisions=used)
     with _open_history_or_empty(history, artifacts, routes_file) as opened:
-        folders = [_evaluate_results_directory(Path(one)) for one in results if Path(one).is_dir()]
-        known = [resolve_invocation(opened, one) for one in results if not Path(one).is_dir()]
+        folders = [_evaluate_results_directory(Path(argument)) for argument in results if Path(argument).is_dir()]
+        known = [resolve_invocation(opened, argument) for argument in results if not Path(argument).is_dir()]
         decided, threads = preview_notifications(
             opened, folders, known, build_results_trigger(routes_file.routing, use_project_file=True, decisions=made), later
         )
@@ -117,12 +117,12 @@ def _explain_routing(
     ``results`` come from results directories, and ``invocation_ids`` select results that are stored in the history.
     """
     stored = [invocation for name in invocation_ids if (invocation := history.invocation(name)) is not None]
-    invocations = [*((one.invocation, one.scenarios) for one in results), *stored]
+    invocations = [*((bundle.invocation, bundle.scenarios) for bundle in results), *stored]
     is_ancestor = build_ancestry_check(Path())
     return tuple(
-        one
+        explained
         for invocation in invocations
-        for one in explain_routing(
+        for explained in explain_routing(
             *invocation,
             history=history,
             routing=routing,
@@ -136,7 +136,7 @@ def _format_explanation(explanation: ExplainedEvent) -> list[str]:
     """Return the lines that show an event, and whether and why each notification route matches it."""
     note = f" (quiet: {explanation.quiet})" if explanation.quiet else " (no route matches)" if explanation.is_unrouted else ""
     head = f"{explanation.occasion}: {explanation.what}{note}"
-    routes = [f"  {'matches' if one.taken else 'no match'}  {one.route}: {one.why}" for one in explanation.matches]
+    routes = [f"  {'matches' if route.taken else 'no match'}  {route.route}: {route.why}" for route in explanation.matches]
     return [escape_unprintable(line.replace("\n", " ")) for line in (head, *routes)]
 
 

@@ -132,7 +132,7 @@ def test_command(channel: str, routes: Path, form: str) -> int:
     should close afterwards.
     """
     routes_file = read_routes(routes)
-    names = [one.id for one in routes_file.routing.channels]
+    names = [configured.id for configured in routes_file.routing.channels]
     if channel not in names:
         raise UsageError(f"{routes} has no channel {channel!r}", hint=f"available: {', '.join(names)}")
     sender = open_channel(routes_file, channel)

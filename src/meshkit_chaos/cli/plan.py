@@ -106,7 +106,7 @@ def _describe_permissions(scenarios: list[Scenario], described: EnvironmentDescr
     upgrading = list(filter(has_upgrade, scenarios))
     if upgrading and (is_up or not is_deployed(described)):
         require_upgrade_permission(upgrading, described, allowed=True)
-        yield f"--allow-upgrade is needed to run {', '.join(one.id for one in upgrading)}: {UPGRADE_RISK}"
+        yield f"--allow-upgrade is needed to run {', '.join(scenario.id for scenario in upgrading)}: {UPGRADE_RISK}"
 
 
 def _name_scenarios(reasons: dict[str, tuple[str, ...]]) -> list[str]:

@@ -80,10 +80,14 @@ def recover_command(
     )
     recovered = recover(target, options, locking)
     if form == "json":
-        click.echo(format_json([{"run": str(one.run), "left": list(one.left), "said": one.message} for one in recovered]))
+        click.echo(
+            format_json(
+                [{"run": str(recovery.run), "left": list(recovery.left), "said": recovery.message} for recovery in recovered]
+            )
+        )
     else:
-        for one in recovered:
-            click.echo(f"{one.run}: {one.message}")
+        for run in recovered:
+            click.echo(f"{run.run}: {run.message}")
         if not recovered:
             click.echo(_NOTHING_TO_RECOVER if target is None and document is None else "nothing to recover")
-    return EnvironmentDirty.exit_code if any(one.left for one in recovered) else 0
+    return EnvironmentDirty.exit_code if any(recovery.left for recovery in recovered) else 0

@@ -104,7 +104,7 @@ def derive_recipe(
         files_root=str((file.parent.resolve() / file.name).parents[len(inside.parts)] if inside else repository.root),
         sources=load_driver(environment).find_sources(environment),
     )
-    if recipe.builds_images(repository) or {one.name for one in varied} & {*binaries_used_by(*environment.all_programs)}:
+    if recipe.builds_images(repository) or {binary.name for binary in varied} & {*binaries_used_by(*environment.all_programs)}:
         return recipe
     if varied:
         raise UsageError(
@@ -112,7 +112,7 @@ def derive_recipe(
             "same code",
             hint=f"in `command`, replace its path with ${{binary.{varied[0].name}}}",
         )
-    if missing := [(one.name, path) for one in fixed if (path := repository.relative_path(Path(one.path)))]:
+    if missing := [(binary.name, path) for binary in fixed if (path := repository.relative_path(Path(binary.path)))]:
         raise UsageError(
             f"binary {missing[0][0]} has no `build` command, and commit {commit.short} does not contain {missing[0][1]}",
             hint="check its `path`, commit the files, or add the command that builds them",
@@ -175,12 +175,17 @@ def _binaries_at_commit(
     except ChaosError:
         return recipe.varied
     # A binary without a build command in the recipe gets none, because the user never approved one.
-    own = {(one.name, bool(one.build)): {"build": one.build, "path": one.path, "folder": one.folder} for one in varied}
+    own = {
+        (binary.name, bool(binary.build)): {"build": binary.build, "path": binary.path, "folder": binary.folder}
+        for binary in varied
+    }
     return [
-        structs.replace(one, **own.get((one.name, bool(one.build)), {}))
-        if one.build or not (worktree / one.path).exists() or not _is_same_code(one, varied, recipe.environment, environment)
-        else one
-        for one in recipe.varied
+        structs.replace(binary, **own.get((binary.name, bool(binary.build)), {}))
+        if binary.build
+        or not (worktree / binary.path).exists()
+        or not _is_same_code(binary, varied, recipe.environment, environment)
+        else binary
+        for binary in recipe.varied
     ]
 
 
@@ -190,11 +195,11 @@ def _is_same_code(
     """Return whether a path was only widened or narrowed, as from ``app/main.py`` to ``app``, together with the commands."""
     pattern, path = re.compile(re.escape(f"${{binary.{binary.name}}}") + r"[\w./-]*"), Path(binary.path)
     uses = [
-        {use for program in one.all_programs for text in launch_texts(program) for use in pattern.findall(text)}
-        for one in (now, then)
+        {use for program in environment.all_programs for text in launch_texts(program) for use in pattern.findall(text)}
+        for environment in (now, then)
     ]
-    paths = (Path(one.path) for one in earlier if one.name == binary.name)
-    return uses[0] != uses[1] and any(path.is_relative_to(one) or one.is_relative_to(path) for one in paths)
+    paths = (Path(declared.path) for declared in earlier if declared.name == binary.name)
+    return uses[0] != uses[1] and any(path.is_relative_to(file) or file.is_relative_to(path) for file in paths)
 
 
 def _files_to_borrow(
@@ -206,7 +211,7 @@ def _files_to_borrow(
         moved = map(Path, repository.differing_paths(commit, recipe.commit, only="R"))
         is_new = not (worktree / folder).exists() and not any(path.is_relative_to(folder) for path in moved)
         if is_new or "chaos" in folder.name:  # any other directory may hold the system's own source
-            files = list_test_directory(root, folder, outputs=[Path(one.path) for one in binaries if one.build])
+            files = list_test_directory(root, folder, outputs=[Path(binary.path) for binary in binaries if binary.build])
             unused = _paths_found_elsewhere(recipe, binaries)
             yield from (file for file in files if not any(map(file.is_relative_to, unused)))
     for dockerfile in recipe.sources.dockerfiles:
@@ -216,7 +221,7 @@ def _files_to_borrow(
 
 def _paths_found_elsewhere(recipe: BuildRecipe, binaries: Sequence[BinaryDescription]) -> set[str]:
     """Return the current source paths that a commit has in another place, unless a build command or an image may need them."""
-    if recipe.sources.contexts or any(one.build for one in binaries):
+    if recipe.sources.contexts or any(binary.build for binary in binaries):
         return set()
     return {now.path for now, then in zip(recipe.varied, binaries, strict=True) if now.path != then.path}
 

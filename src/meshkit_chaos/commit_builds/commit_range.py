@@ -59,7 +59,10 @@ class CommitRange:
         self.seeks_fix, self.newest = seeks_fix, len(commits) - 1
         self.good, self.bad = (self.newest, OLDEST) if seeks_fix else (OLDEST, self.newest)
         self.all = to_commit_set(range(len(commits)))
-        self.parents = [[], *([self.position.get(one, OLDEST) for one in commit.parents] or [OLDEST] for commit in commits[1:])]
+        self.parents = [
+            [],
+            *([self.position.get(parent, OLDEST) for parent in commit.parents] or [OLDEST] for commit in commits[1:]),
+        ]
         self.ancestors = [1 << position for position in range(len(commits))]
         self.descendants = self.ancestors.copy()
         edges = [(parent, child) for child, parents in enumerate(self.parents) for parent in parents]

@@ -105,7 +105,7 @@ class SourceRepository:
         if origin == path:
             return path
         similar = self._find_similar_paths(origin, old)
-        is_only_namesake = origin.name == path.name and all(one.name != path.name for one in similar)
+        is_only_namesake = origin.name == path.name and all(file.name != path.name for file in similar)
         return origin if is_only_namesake or not similar else path
 
     def _find_similar_paths(self, path: Path, commit: Commit) -> list[Path]:
@@ -138,12 +138,12 @@ class SourceRepository:
         fields, origins = self._git_output("diff-tree", *options, old, new, "--").split("\0"), set()
         for before, after in zip(map(Path, fields[1::3]), map(Path, fields[2::3]), strict=True):
             if after.is_relative_to(path):
-                origins |= {one for one in (before, *before.parents) if one / after.relative_to(path) == before}
+                origins |= {file for file in (before, *before.parents) if file / after.relative_to(path) == before}
         return origins.pop() if len(origins) == 1 else path
 
     def has_source(self, path: Path, commit: Commit) -> bool:
         """Return whether a path from the root is a commit's file or directory, or is in one of its submodules or links."""
-        entries = [self._git_output("ls-tree", commit.id, "--", str(one)) for one in (path, *path.parents[:-1])]
+        entries = [self._git_output("ls-tree", commit.id, "--", str(file)) for file in (path, *path.parents[:-1])]
         return bool(entries[0]) or any(entry.startswith(("160000", "120000")) for entry in entries)
 
     def relative_path(self, path: Path) -> Path | None:
@@ -230,7 +230,7 @@ def _check_out_submodules(root: Path, folder: Path, variables: Mapping[str, str]
         if link := _SUBMODULE.fullmatch(row):
             commit, path = link.groups()
             tree, candidates = folder / path, _submodule_repositories(root, folder, path)
-            source = next((one for one in candidates if _try_local_clone(one, commit, tree, variables)), None)
+            source = next((file for file in candidates if _try_local_clone(file, commit, tree, variables)), None)
             if source is None:
                 _fetch_submodule(folder, path, commit, variables)
                 source = candidates[0] if candidates else tree
@@ -250,7 +250,7 @@ def _submodule_repositories(root: Path, folder: Path, path: str) -> list[Path]:
     modules = (_git_directory(root) / "modules").resolve()
     stored = ((modules / name).resolve() for name in names)
     found = [root / path] if (root / path / ".git").exists() else []
-    return found + [one for one in stored if one.is_relative_to(modules) and (one / "HEAD").is_file()]
+    return found + [file for file in stored if file.is_relative_to(modules) and (file / "HEAD").is_file()]
 
 
 def _git_directory(root: Path) -> Path:

@@ -253,11 +253,11 @@ def _recover_run(
     if outcome.left:
         hint = (
             ""  # that reason has its own advice
-            if any(one.startswith((NOT_RESTORED, *NEEDS_ACCEPTANCE)) for one in outcome.left)
+            if any(problem.startswith((NOT_RESTORED, *NEEDS_ACCEPTANCE)) for problem in outcome.left)
             else "; if the new build was deployed on purpose, add --accept"
-            if any(one.endswith(BUILD_DIFFERENCES) for one in outcome.left)
+            if any(problem.endswith(BUILD_DIFFERENCES) for problem in outcome.left)
             else "; recover again once that has settled or you have restored it, or add --accept to keep the change"
-            if any(one.endswith(SETTING_DIFFERENCE) for one in outcome.left)
+            if any(problem.endswith(SETTING_DIFFERENCE) for problem in outcome.left)
             else f"; start the members and recover again, or remove {folder} if the system was removed or renumbered"
             if options.accept and (folder := environment or _find_state_directory(run))
             else ""
@@ -476,7 +476,7 @@ def find_runs_to_recover(out: Path) -> list[Path]:
 def needs_recovery(out: Path) -> bool:
     """Return whether a run in a results directory may still have an active fault or a deployment."""
     starts = (started for run in find_runs_to_recover(out) if (started := read_events(run).started) is not None)
-    return any(one.deployed or not is_settled(one, environment_folder(one.environment_id)) for one in starts)
+    return any(started.deployed or not is_settled(started, environment_folder(started.environment_id)) for started in starts)
 
 
 def _can_roll_back(started: ev.RunStarted) -> bool:

@@ -60,7 +60,7 @@ def find_namesakes(name: str) -> Iterator[str]:
 def have_common_members(first_id: str, second_id: str) -> bool:
     """Return whether two registered environments share a member, such as a service of one Compose project."""
     with contextlib.suppress(ChaosError):  # recovery reports unreadable state
-        first, second = (load_owned_state(environment_folder(one)) for one in (first_id, second_id))
+        first, second = (load_owned_state(environment_folder(name)) for name in (first_id, second_id))
         if first is not None and second is not None and first.description.kind == second.description.kind:
             driver = load_driver(first.description)
             return bool(driver.identify_members(first) & driver.identify_members(second))

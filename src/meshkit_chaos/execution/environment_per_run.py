@@ -269,7 +269,9 @@ class DeployedRunTarget:
         uses = (*environment_commands(self.description, used_by=scenarios), *scenario_commands(scenarios))
         if settings_of(self.description, "old").release and any(map(has_upgrade, scenarios)):
             binaries = self.description.binaries.values()
-            uses += tuple(CommandUse(f"the last release, build of {one.name}", one.build) for one in binaries if one.build)
+            uses += tuple(
+                CommandUse(f"the last release, build of {binary.name}", binary.build) for binary in binaries if binary.build
+            )
         self._allowed_commands = grant_commands(uses, allow=allow)
 
     def execute(self, plan: Plan, run: ScheduledRun) -> None:
@@ -358,7 +360,9 @@ class SimulatedRunTarget:
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
         """Raise CannotRun if a scenario uses commands. A simulation runs none, so a probe that needs one would always fail."""
         del allow
-        if uses := scenario_commands(structs.replace(one, workloads=()) for one in scenarios):  # workloads are simulated
+        if uses := scenario_commands(
+            structs.replace(scenario, workloads=()) for scenario in scenarios
+        ):  # workloads are simulated
             raise CannotRun(
                 f"a simulated environment cannot run commands, such as {uses[0]}", hint="choose a real environment with --env"
             )

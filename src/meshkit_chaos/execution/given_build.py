@@ -96,7 +96,7 @@ def _reject_foreign_binaries(retest: Retest) -> None:
 def _build(environment: str, target: TargetOptions, cleanup: contextlib.ExitStack) -> Path | None:
     """Build an environment's binaries. Return the temporary directory with the report, or None if there is nothing to build."""
     description = load_environment_file(Path(environment)) if environment else None
-    if description is None or not any(one.build for one in description.binaries.values()):
+    if description is None or not any(binary.build for binary in description.binaries.values()):
         return None
     out = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix="meshkit-chaos-")))
     build_binaries(description, (), out=out, variables=target.variables, allow_commands=target.allow.commands)
@@ -148,7 +148,7 @@ def _supply_files(retest: Retest, root: Path) -> None:
         (root / name).chmod(0o755)  # it may be a script
     if (description := retest.description) is None:
         return
-    secrets = (".env", *(one.file for one in description.secrets.values() if one.file))
+    secrets = (".env", *(secret.file for secret in description.secrets.values() if secret.file))
     beside = (os.path.normpath(Path(description.path).parent / name) for name in secrets)
     for name in (*source_paths(description), *beside):
         is_in_git = any(matches(path, (name,)) for path in retest.checkout.list_commit("HEAD"))

@@ -156,7 +156,7 @@ def _with_first_different(
         changed = {*builds.repository.differing_paths(commit, builds.recipe.commit), *edited}
         is_rebuilt = has_other_output(builds, commit, digests, images)
         warnings += _check_unvaried_changes(builds, files, tag, commit, changed, is_rebuilt=is_rebuilt)
-        if build.images == images and all(digests[name] == one for name, one in build.digests.items() if name in used):
+        if build.images == images and all(digests[name] == digest for name, digest in build.digests.items() if name in used):
             logger.info(f"skipping the release {tag}, which has the same digest as the new version")
             continue
         if is_checkout:  # the results of `bisect` and `compare` name the release once, and not for each run

@@ -68,7 +68,11 @@ def _require_build_permission(
 ) -> None:
     """Raise CannotRun if any of the binaries has a build command and commands are not allowed."""
     if not allow_commands:
-        uses = [CommandUse(f"environment {description.name}, build of {one.name}", one.build) for one in binaries if one.build]
+        uses = [
+            CommandUse(f"environment {description.name}, build of {binary.name}", binary.build)
+            for binary in binaries
+            if binary.build
+        ]
         reject_commands(uses)
 
 
@@ -94,13 +98,13 @@ def _run_builds(
     finally:
         for number, handler in old_handlers.items():
             signal.signal(number, handler)
-    is_from_checkout = any(one.command for one in results) and not description.given
+    is_from_checkout = any(built.command for built in results) and not description.given
     return BuildReport(
         environment=description.name,
         environment_digest=description.digest,
         platform=host_platform(),
         tool=importlib.metadata.version("meshkit-chaos"),
-        ok=bool(results) and all(one.ok for one in results),
+        ok=bool(results) and all(built.ok for built in results),
         binaries=tuple(results),
         commit=git_output(Path(), "rev-parse", "--verify", "HEAD") if is_from_checkout else "",
     )
@@ -139,15 +143,15 @@ def pin_built_binaries(description: EnvironmentDescription, built: Path | None) 
         )
     if not report.ok:
         failed = "; ".join(
-            f"{one.name}: {(one.problems or ('verification failed',))[0]}" for one in report.binaries if not one.ok
+            f"{binary.name}: {(binary.problems or ('verification failed',))[0]}" for binary in report.binaries if not binary.ok
         )
         raise CannotRun(f"{BUILD_FAILED}, so nothing is deployed: {failed or 'nothing was built'}", hint=f"see {built}")
-    digests = {one.name: one.facts.digest for one in report.binaries if one.facts is not None}
+    digests = {binary.name: binary.facts.digest for binary in report.binaries if binary.facts is not None}
     missing = [name for name in description.binaries if name not in digests]
     if missing:
         hint = "run `native build` without binary names, to build all of them"
         raise CannotRun(f"{built} has no binary {missing[0]!r} of environment {description.name}", hint=hint)
-    commands = {one.name: one.command for one in report.binaries}
+    commands = {binary.name: binary.command for binary in report.binaries}
     for name, binary in description.binaries.items():
         if binary.build and unmask(commands[name], binary.build) != binary.build and report.environment != description.name:
             raise CannotRun(
@@ -157,5 +161,5 @@ def pin_built_binaries(description: EnvironmentDescription, built: Path | None) 
         if binary.digest and binary.digest != digests[name]:
             message = f"binary {name}: the environment requires SHA-256 {binary.digest}, but the build produced {digests[name]}"
             raise CannotRun(message, hint="build the required version, or update the digest in the environment file")
-    pinned = {name: structs.replace(one, digest=digests[name]) for name, one in description.binaries.items()}
+    pinned = {name: structs.replace(declared, digest=digests[name]) for name, declared in description.binaries.items()}
     return structs.replace(description, binaries=pinned)

@@ -73,7 +73,7 @@ class EnvironmentStatus:
         """Format the status as text: a summary line, followed by unobserved members and addresses."""
         states = ", ".join(f"{name} {'unseen' if name in self.unseen else state}" for name, state in self.members.items())
         recover = format_recover_command(self.id, self.dirty)
-        repair = "repair its data and " * any(one.startswith((NOT_RESTORED, BROKEN_BY_RESTORING)) for one in self.dirty)
+        repair = "repair its data and " * any(problem.startswith((NOT_RESTORED, BROKEN_BY_RESTORING)) for problem in self.dirty)
         since = f" until you {repair}run `{recover}`; this was found after a run" if self.found_by_run else ""
         dirty_note = f"; DIRTY{since}:" if self.dirty else ""
         run = f"; a run is using it, or its watchdog is: {self.open_run}" if self.open_run else ""

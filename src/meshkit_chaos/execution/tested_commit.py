@@ -47,7 +47,7 @@ def identify_tested_files(
     unconfirmed: Unconfirmed = "running-system" if commit and is_running and deployed is False else ""
     # Members read their files from the checkout that has the environment file.
     checkouts = filter(None, map(Checkout.containing, (Path(environment.path), Path())))
-    if (checkout := next((one for one in checkouts if one.resolve(commit)), None)) is None:
+    if (checkout := next((candidate for candidate in checkouts if candidate.resolve(commit)), None)) is None:
         return _warn(TestedFiles(unconfirmed=unconfirmed)), tuple
     files = FilesOfCommit(checkout, checkout.resolve(commit), environment, scenarios, file, supplied=supplied)
     test, edited_tests = _list_test(files, environment, scenarios, file)
@@ -63,8 +63,10 @@ def identify_tested_files(
         source, find_edits = read_build_report(built).commit if built else "", files.find_edited_system_files
     if _has_built_binaries(environment) and not (deployed and not source):
         tested = _with_build(tested, files, source)
-    others = {one.id: _find_other_checkout(files, environment, is_upgrade=has_upgrade(one)) for one in scenarios}
-    return _warn(structs.replace(tested, scenario_checkouts={name: one for name, one in others.items() if one})), find_edits
+    others = {scenario.id: _find_other_checkout(files, environment, is_upgrade=has_upgrade(scenario)) for scenario in scenarios}
+    return _warn(
+        structs.replace(tested, scenario_checkouts={name: other for name, other in others.items() if other})
+    ), find_edits
 
 
 def _list_test(
@@ -105,12 +107,14 @@ def _find_upgraded(target: PersistentRunTarget) -> Iterator[str]:
     for member in environment.state.members if isinstance(versions, InstalledVersions) else ():
         assert isinstance(versions, InstalledVersions)
         running = (versions.state_of(member.name, None) or environment.state).binaries
-        yield from (name for name, one in environment.state.binaries.items() if running.get(name, one).digest != one.digest)
+        yield from (
+            name for name, facts in environment.state.binaries.items() if running.get(name, facts).digest != facts.digest
+        )
 
 
 def _has_built_binaries(environment: EnvironmentDescription) -> bool:
     used = binaries_used_by(*environment.members, *environment.dependencies)
-    return any(one.build for name, one in environment.binaries.items() if name in used)
+    return any(binary.build for name, binary in environment.binaries.items() if name in used)
 
 
 def _with_build(tested: TestedFiles, files: FilesOfCommit, source: str) -> TestedFiles:
@@ -127,7 +131,9 @@ def _find_other_checkout(files: FilesOfCommit, environment: EnvironmentDescripti
     """Return the commit of another checkout whose source the members run instead of the label's, or else ""."""
     version = at_version(environment, "new") if is_upgrade and environment.upgrade else environment
     # A single member may run another version on purpose.
-    shared = {name: one for name, one in version.binaries.items() if all(name in binaries_used_by(m) for m in version.members)}
+    shared = {
+        name: binary for name, binary in version.binaries.items() if all(name in binaries_used_by(m) for m in version.members)
+    }
     for path in map(Path, source_paths(structs.replace(version, binaries=shared))):
         other = Checkout.containing(path.resolve())
         if other is None or other == files.checkout or not other.resolve(files.commit):

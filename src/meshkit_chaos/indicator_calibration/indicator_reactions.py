@@ -156,7 +156,7 @@ def _describe_unmatched_selector(record: Record, indicator: Indicator) -> str:
     view = PrometheusView(query, JournalFacts(record.entries).scrape_config)
     for selector in query.selectors:
         if not Selection(selector, view).matching_series(record.samples):
-            series = [one.labels for one in record.samples.named(selector.metric)]
+            series = [series.labels for series in record.samples.named(selector.metric)]
             return explain_failed_matcher(selector, series, view) or f"no series of this environment matches {selector}"
     return ""
 

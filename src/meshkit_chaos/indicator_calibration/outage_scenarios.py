@@ -50,8 +50,8 @@ def build_outage_scenario(
     the other indicators are calibrated in the same run.
     """
     waits = [
-        UntilStep(id=f"await-{one.name}", until=one.name, timeout=_warm_up_timeout(one, file), or_go_on=True)
-        for one in file.indicators
+        UntilStep(id=f"await-{indicator.name}", until=indicator.name, timeout=_warm_up_timeout(indicator, file), or_go_on=True)
+        for indicator in file.indicators
     ]
     baseline = _sampling_time(file, environment)
     prerequisites = tuple(_setup_checks(file))
@@ -70,7 +70,7 @@ def build_outage_scenario(
         objectives=(),
         rollback=Rollback(within=max(scenario.rollback.within for scenario in file.scenarios)),
         blast_radius=BlastRadius(share=_ALL),
-        timeout=max(wait.timeout for wait in waits) + baseline + hold + max(one.timeout for one in file.scenarios),
+        timeout=max(wait.timeout for wait in waits) + baseline + hold + max(candidate.timeout for candidate in file.scenarios),
     )
 
 
@@ -79,7 +79,7 @@ def default_hold(file: ScenarioFile, environment: EnvironmentDescription) -> Dur
 
     This includes the time for the range of its PromQL query to empty.
     """
-    windows = [longest_window(one) for one in file.indicators if one.name not in file.good_when_down]
+    windows = [longest_window(indicator) for indicator in file.indicators if indicator.name not in file.good_when_down]
     window = min(max(windows, default=_NO_TIME), _MAX_WINDOW)
     return max(_MIN_HOLD, _sampling_time(file, environment) + window)
 
@@ -101,7 +101,9 @@ def _sampling_time(file: ScenarioFile, environment: EnvironmentDescription) -> D
 
 def _warm_up_timeout(indicator: Indicator, file: ScenarioFile) -> Duration:
     """Return how long to wait for an indicator to become good: a default plus the longest wait in any scenario."""
-    waits = [one.steady_state.within for one in file.scenarios if indicator.name in one.steady_state.indicators]
+    waits = [
+        candidate.steady_state.within for candidate in file.scenarios if indicator.name in candidate.steady_state.indicators
+    ]
     waits += [
         need.within
         for scenario in file.scenarios
@@ -125,6 +127,10 @@ def _setup_checks(file: ScenarioFile) -> Iterator[CheckPrerequisite]:
 
 
 def _measured_workloads(file: ScenarioFile) -> tuple[Workload, ...]:
-    checks = (one.probe.check for one in file.indicators if one.probe is not None)
+    checks = (indicator.probe.check for indicator in file.indicators if indicator.probe is not None)
     measured = {check.workload for check in checks if isinstance(check, WorkloadCheck)}
-    return tuple({one.name: one for each in file.scenarios for one in each.workloads if one.name in measured}.values())
+    return tuple(
+        {
+            workload.name: workload for each in file.scenarios for workload in each.workloads if workload.name in measured
+        }.values()
+    )

@@ -53,7 +53,10 @@ class Calibration:
     @property
     def scenarios(self) -> dict[Outage, Scenario]:
         """The scenario to run for each kind of outage."""
-        return {one: build_outage_scenario(one, self.file, self.environment, hold=self.outage_length) for one in self.outages}
+        return {
+            outage: build_outage_scenario(outage, self.file, self.environment, hold=self.outage_length)
+            for outage in self.outages
+        }
 
 
 def calibrate(
@@ -93,7 +96,7 @@ def calibrate(
 def _explain_unsupported(calibration: Calibration, scenario: Scenario) -> str:
     """Return why the environment cannot run an outage scenario; empty if it can."""
     reasons = find_plan_rejections(scenario, calibration.environment, calibration.capabilities)
-    return "; ".join(f"{one.reason} ({one.hint})" if one.hint else one.reason for one in reasons)
+    return "; ".join(f"{rejection.reason} ({rejection.hint})" if rejection.hint else rejection.reason for rejection in reasons)
 
 
 def _evaluate_outage(outage: Outage, record: Record, file: ScenarioFile) -> OutageResult:
@@ -108,7 +111,8 @@ def _evaluate_outage(outage: Outage, record: Record, file: ScenarioFile) -> Outa
         return replace(result, problem=problem)
     (window,) = fault_windows(record)
     reactions = (
-        evaluate_reaction(record, one, window, good_when_down=one.name in file.good_when_down) for one in file.indicators
+        evaluate_reaction(record, indicator, window, good_when_down=indicator.name in file.good_when_down)
+        for indicator in file.indicators
     )
     return replace(result, reactions=tuple(reactions))
 
@@ -130,8 +134,8 @@ def _explain_incomplete_outage(record: Record) -> str:
 def _combine_results(calibration: Calibration, results: Sequence[OutageResult]) -> CalibrationResult:
     """Combine the outages' results into a verdict, which is a failure if any indicator missed an outage."""
     reactions = [reaction for result in results for reaction in result.reactions]
-    blind = tuple(dict.fromkeys(one.indicator for one in reactions if one.result in BLIND))
-    undecided = any(result.problem for result in results) or any(one.result == "inconclusive" for one in reactions)
+    blind = tuple(dict.fromkeys(reaction.indicator for reaction in reactions if reaction.result in BLIND))
+    undecided = any(result.problem for result in results) or any(reaction.result == "inconclusive" for reaction in reactions)
     return CalibrationResult(
         verdict="fail" if blind else "inconclusive" if undecided else "pass",
         blind=blind,

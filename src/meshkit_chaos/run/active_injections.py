@@ -60,7 +60,7 @@ class ActiveInjections:
         changing = {*self._changing, *(member for member, changed_at in self._changed_at.items() if changed_at > revision)}
         for proof in self.proofs.values():
             others = [other for other in self.proofs.values() if other is not proof]
-            pending = [member for member, one in proof.members.items() if not one.confirmed]
+            pending = [member for member, evidence in proof.members.items() if not evidence.confirmed]
             proof.observe(states, now=now, others=others, changing=changing)
             # An effect can appear after its action has returned, so a slower observation may still show the earlier state.
             if confirmed := [member for member in pending if proof.members[member].confirmed]:
@@ -117,7 +117,7 @@ class ActiveInjections:
         """
         if not isinstance(self._environment, StartsWithoutWaiting):
             return False
-        for proof in (one for one in self.proofs.values() if not one.fault.momentary):
+        for proof in (proof for proof in self.proofs.values() if not proof.fault.momentary):
             cuts = [call for call in proof.fault.inject(proof.aim) if isinstance(call, Shape) and call.policy.cut]
             unreachable = {
                 name for call in cuts if call.member == member and call.policy.only == "all" for name in call.towards

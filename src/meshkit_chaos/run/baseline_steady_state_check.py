@@ -23,7 +23,9 @@ def startup_indicators(scenario: Scenario) -> tuple[str, ...]:
 
     These are the steady state's indicators or, if a scenario without faults has none, those of its objectives.
     """
-    from_objectives = dict.fromkeys(one.indicator for one in scenario.objectives if scenario.quiet and not one.on_workload)
+    from_objectives = dict.fromkeys(
+        objective.indicator for objective in scenario.objectives if scenario.quiet and not objective.on_workload
+    )
     return scenario.steady_state.indicators or tuple(from_objectives)
 
 

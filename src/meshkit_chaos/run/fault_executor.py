@@ -123,7 +123,7 @@ class FaultExecutor:
     @property
     def targeted_members(self) -> frozenset[str]:
         """The members that any injection of this run has targeted."""
-        return frozenset(member for one in self._injections.values() for member in one.intent.members)
+        return frozenset(member for injection in self._injections.values() for member in injection.intent.members)
 
     @property
     def not_awaited(self) -> frozenset[str]:
@@ -133,12 +133,12 @@ class FaultExecutor:
     @property
     def may_exit(self) -> frozenset[str]:
         """The members that the injections so far allow to exit by themselves."""
-        return frozenset(member for one in self._injections.values() for member in one.intent.may_exit)
+        return frozenset(member for injection in self._injections.values() for member in injection.intent.may_exit)
 
     @property
     def applied(self) -> list[ev.FaultIntended]:
         """The injections of this run that were seen to take effect."""
-        return [one.intent for node, one in self._injections.items() if node not in self._unconfirmed]
+        return [injection.intent for node, injection in self._injections.items() if node not in self._unconfirmed]
 
     async def inject(self, command: do.Inject) -> None:
         """Resolve a fault's target, record the intent, inject the fault and check that it took effect.
@@ -192,7 +192,11 @@ class FaultExecutor:
             except EnvironmentProblem as error:
                 missing = dict.fromkeys(proof.members, f"it could not be observed: {error.message}")
             else:  # an effect that another fault hides is confirmed later, or reported missing at the revert
-                missing = {name: one.no_effect for name, one in proof.members.items() if one.confirmed or not one.hidden}
+                missing = {
+                    name: evidence.no_effect
+                    for name, evidence in proof.members.items()
+                    if evidence.confirmed or not evidence.hidden
+                }
                 missing |= self.versions.confirm(self._injections[injection_id].intent.calls, states)
             if not any(missing.values()) or self._clock.monotonic_ns() >= until:
                 break
@@ -218,7 +222,7 @@ class FaultExecutor:
         node = next(node for node in self._plan.nodes if node.id == node_id)
         assert isinstance(node, AdjustNode)
         proof = self._injections[node.injection].proof
-        if any(self._active.proofs[one].toll for one in self._in_effect):
+        if any(self._active.proofs[injection].toll for injection in self._in_effect):
             await self._try_observe()  # the change resets the counters that prove the fault's impact
         self._in_effect.discard(node.injection)
         aim = replace(proof.aim, parameters=CATALOGUE[node.step.fault].aim_parameters(node.step.parameters))
@@ -275,7 +279,7 @@ class FaultExecutor:
 
     async def _pull_at_once(self, calls: tuple[LeverCall, ...], *, until: int) -> None:
         """Run actions concurrently, and raise a failure only when all have ended."""
-        for result in await asyncio.gather(*(self._pull_lever(one, until=until) for one in calls), return_exceptions=True):
+        for result in await asyncio.gather(*(self._pull_lever(call, until=until) for call in calls), return_exceptions=True):
             if result is not None:
                 raise result
 
@@ -332,7 +336,7 @@ class FaultExecutor:
             roles = {role: await self._environment.holders(role) for role in role_names}
             placements = await self._read_placements(node.step, target)
             all_members = self._plan.capabilities.members
-            others = {name for one in excluded for name in roles.get(one, (one,))}
+            others = {name for selector in excluded for name in roles.get(selector, (selector,))}
             candidates = tuple(
                 member
                 for member in candidates_of(target, members=all_members, roles=roles)
@@ -469,7 +473,7 @@ class FaultExecutor:
             self.failed_starts.stop_watching()
         self.moved_members.difference_update(members if fault.excuses else ())
         self._active.only_reverts_remain = all(
-            one.id in self._injections for one in self._plan.nodes if isinstance(one, InjectNode)
+            candidate.id in self._injections for candidate in self._plan.nodes if isinstance(candidate, InjectNode)
         )
         self._emit(intent)
         return injection
@@ -496,13 +500,15 @@ class FaultExecutor:
         ``revision`` is the value of the property of that name when the observation began.
         """
         proofs = {node: self._active.proofs[node] for node in sorted(self._in_effect)}
-        pending = {(node, name) for node, proof in proofs.items() for name, one in proof.members.items() if not one.confirmed}
+        pending = {
+            (node, name) for node, proof in proofs.items() for name, evidence in proof.members.items() if not evidence.confirmed
+        }
         self._active.observe(states, revision=revision, now=self._clock.monotonic_ns())
         for node, proof in proofs.items():
             updates = {
-                name: one.no_effect
-                for name, one in proof.members.items()
-                if one.lost or (one.confirmed and (node, name) in pending)
+                name: evidence.no_effect
+                for name, evidence in proof.members.items()
+                if evidence.lost or (evidence.confirmed and (node, name) in pending)
             }
             self._record_effect(node, updates, proof.fault.effect_doc)
             if lost := _format_member_problems(updates):
@@ -543,7 +549,7 @@ class FaultExecutor:
         """Observe the members before a revert, record the fault's impact and any missing effect, and return their states."""
         proof, problem = self._injections[node].proof, ""
         states: Mapping[str, MemberState] = {}
-        unproved = any(one.missing for one in proof.members.values())
+        unproved = any(evidence.missing for evidence in proof.members.values())
         late_by = kind_of(self._plan.environment).max_effect_delay(self._plan.environment)
         within_s = _FINAL_OBSERVE_TIMEOUT_S + late_by.seconds if unproved or self.may_exit else _OBSERVE_TIMEOUT_S
         try:
@@ -554,7 +560,7 @@ class FaultExecutor:
         except EnvironmentProblem as error:
             problem = f"it could not be observed: {error.message}"
         if node in self._in_effect:
-            missing = {name: one.missing and (problem or one.missing) for name, one in proof.members.items()}
+            missing = {name: evidence.missing and (problem or evidence.missing) for name, evidence in proof.members.items()}
             self._record_effect(node, {name: why for name, why in missing.items() if why or proof.toll}, proof.fault.toll_doc)
         return states
 
@@ -720,7 +726,7 @@ class FaultExecutor:
             states = await self._environment.observe()
         except EnvironmentProblem:
             return ""
-        free = [name for name in injection.intent.members if not any(one.excuses for one in self._active.faults_on(name))]
+        free = [name for name in injection.intent.members if not any(fault.excuses for fault in self._active.faults_on(name))]
         was_running = [name for name in free if not describe_not_running({name: injection.before[name]})]
         # A restarted local process that is gone has died, which the run must report.
         checked = [name for name in was_running if name in states and (self._is_remote or states[name].paused)]

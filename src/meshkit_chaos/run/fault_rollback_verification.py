@@ -55,7 +55,7 @@ async def run_undo_calls(
         for task in tasks:
             task.cancel()
         results = await asyncio.gather(*tasks, return_exceptions=True)
-    errors = [TIMED_OUT if isinstance(one, BaseException) else one for one in results if one]
+    errors = [TIMED_OUT if isinstance(result, BaseException) else result for result in results if result]
     if last_error and any(error.startswith(TIMED_OUT) for error in errors):
         errors.append(_EARLIER_ERROR + last_error.rpartition(_EARLIER_ERROR)[2])
     return "; ".join(errors)

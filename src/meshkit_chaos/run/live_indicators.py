@@ -92,7 +92,7 @@ class LiveIndicators:
         if self._accelerate is None or self._indicators[name].kind != "state" or bad == (name in self._bad):
             return
         self._bad = self._bad | {name} if bad else self._bad - {name}
-        fast_sources = {source for one in self._bad for source in self._trackers[one].sources}
+        fast_sources = {source for name in self._bad for source in self._trackers[name].sources}
         for source in tracker.sources:
             self._accelerate(source, enabled=source in fast_sources)
 
@@ -103,9 +103,14 @@ class LiveIndicators:
         can recover without the paused member.
         """
         indicator, windows = self._indicators[name], self._facts.windows
-        if any(one.fault in CATALOGUE and CATALOGUE[one.fault].starves for one in windows):
+        if any(window.fault in CATALOGUE and CATALOGUE[window.fault].starves for window in windows):
             return True
-        paused = {member for one in windows if one.fault == "pause" and one.revert_intended is None for member in one.members}
+        paused = {
+            member
+            for window in windows
+            if window.fault == "pause" and window.revert_intended is None
+            for member in window.members
+        }
         needs_all = indicator.query.startswith("min(") and indicator.probe is not None and indicator.probe.addresses_members
         return needs_all and not paused.isdisjoint(round_.received)
 
@@ -125,7 +130,8 @@ class LiveIndicators:
             return False
         scraped = (round_,) if round_.source == SCRAPE else self._sampled.rounds_of(SCRAPE)[-1:]
         return any(
-            not one.doubt and one.failed.keys() - unavailable_during(self._facts.windows, one.start, one.end) for one in scraped
+            not sampled.doubt and sampled.failed.keys() - unavailable_during(self._facts.windows, sampled.start, sampled.end)
+            for sampled in scraped
         )
 
     def _feed_guards(self, reading: IndicatorReading) -> None:
@@ -151,12 +157,13 @@ class LiveIndicators:
     def last_good(self) -> dict[str, int]:
         """Return the monotonic time at which each indicator was last good, or 0 if it never was."""
         return {
-            name: max((one.end for one in history if one.state == "good"), default=0) for name, history in self.points.items()
+            name: max((point.end for point in history if point.state == "good"), default=0)
+            for name, history in self.points.items()
         }
 
     def revert_times(self) -> list[int]:
         """Return the monotonic times at which reverts began."""
-        return [one.revert_intended for one in self._facts.windows if one.revert_intended is not None]
+        return [window.revert_intended for window in self._facts.windows if window.revert_intended is not None]
 
     async def wait_for_samples(self, until: int, *, within: Duration) -> None:
         """Wait at most ``within`` for an external metrics server to deliver its scrapes up to the time ``until``."""
@@ -236,8 +243,8 @@ class LiveIndicators:
 
     def _is_good_since(self, indicator: str, since: int) -> bool:
         """Return whether an indicator has been good since a time. One missed sample is ignored, as it hides no outage."""
-        points = list(takewhile(lambda one: one.start >= since, reversed(self.points[indicator])))
-        return all(one.state == "good" or one.lost for one in points) and not any(
+        points = list(takewhile(lambda point: point.start >= since, reversed(self.points[indicator])))
+        return all(point.state == "good" or point.lost for point in points) and not any(
             a.lost and b.lost for a, b in pairwise(points)
         )
 

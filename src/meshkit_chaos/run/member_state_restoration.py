@@ -84,7 +84,9 @@ class MemberRestorer:
         self._has_ended_fault = False
         verified = record.last(ev.EnvironmentVerified)
         lasting = NEEDS_ACCEPTANCE if owner_changes is None else _NEEDS_OWNER
-        self._version_problems = tuple(one for one in verified[1].differences if one.startswith(lasting)) if verified else ()
+        self._version_problems = (
+            tuple(difference for difference in verified[1].differences if difference.startswith(lasting)) if verified else ()
+        )
 
     async def restore(self, *, keep_versions: bool = False) -> tuple[str, ...]:
         """Revert the run's faults, newest first, wait for late effects, and verify the members.
@@ -105,7 +107,9 @@ class MemberRestorer:
                 or changed_members.keys() & set(window.members)
             ):
                 older = self._windows[self._windows.index(window) + 1 :]  # these may keep a member from becoming ready
-                await self._revert(window.node, window.members, window.undo, waits=not any(one.outstanding for one in older))
+                await self._revert(
+                    window.node, window.members, window.undo, waits=not any(other.outstanding for other in older)
+                )
         for window in self._windows[:-1]:  # an older fault on the same member may have kept a newer one from being undone
             starts = any(isinstance(call, Start) for call in window.undo) and isinstance(
                 self._environment, StartsWithoutWaiting
@@ -120,7 +124,7 @@ class MemberRestorer:
         await self._restart_unready_members()
         await self._undo_late_effects(unconfirmed)
         self._record_event(ev.RollbackFinished(left=tuple(self._problems)))
-        self._has_ended_fault = any(one.outstanding and one.node not in self._problems for one in self._windows)
+        self._has_ended_fault = any(other.outstanding and other.node not in self._problems for other in self._windows)
         differences = await self.verify()
         return (*differences, *self._problems.values()) if differences else ()
 
@@ -139,15 +143,15 @@ class MemberRestorer:
     def _find_rolled_back(self) -> set[str]:
         """Return the members that may have returned to the old version, unless the whole system was restored since."""
         verified = self._record.last(ev.EnvironmentVerified)
-        if verified and not any(one.startswith(_NEEDS_OWNER) for one in verified[1].differences):
+        if verified and not any(difference.startswith(_NEEDS_OWNER) for difference in verified[1].differences):
             return set()
         calls = (call for _, event in self._record.of(ev.FaultIntended) for call in event.calls)
-        moved = {name for one in self._windows if one.fault == "upgrade" and one.injected for name in one.members}
+        moved = {name for window in self._windows if window.fault == "upgrade" and window.injected for name in window.members}
         return moved | {call.member for call in calls if isinstance(call, SelectVersion) and call.version == "old"}
 
     async def is_left_to_owner(self) -> bool:
         """Return whether an action was skipped because of a change after the run, and no other fault is active."""
-        gave_up = self._skipped or any(one.startswith(_NEEDS_OWNER) for one in self._version_problems)
+        gave_up = self._skipped or any(problem.startswith(_NEEDS_OWNER) for problem in self._version_problems)
         changed = await self._find_changed_members() if gave_up else None
         return changed is not None and not any(
             state.layers or state.conditions or (name not in self._skipped and (state.paused or not state.up))
@@ -172,7 +176,7 @@ class MemberRestorer:
     def _overlaps_older(self, window: FaultWindow) -> bool:
         """Return whether an older fault that has not been reverted targets one of the same members as this fault."""
         older = self._windows[self._windows.index(window) + 1 :]
-        return any(one.outstanding and set(one.members) & set(window.members) for one in older)
+        return any(other.outstanding and set(other.members) & set(window.members) for other in older)
 
     async def _find_changed_members(self) -> dict[str, MemberState] | None:
         """Return the current states of the members that differ from before the run, or None if observation fails."""
@@ -257,7 +261,7 @@ class MemberRestorer:
             after, differences = await compare_with_fingerprint(
                 self._environment, self._before, ready=self._description.readiness_check_of, touched=touched
             )
-            only_settings = all(one.endswith(SETTING_DIFFERENCE) for one in differences)
+            only_settings = all(difference.endswith(SETTING_DIFFERENCE) for difference in differences)
             if only_settings and not health_is_current and isinstance(self._environment, HasHealthChecks):
                 await self._environment.wait_for_health_checks()
                 health_is_current = True
@@ -276,7 +280,9 @@ class MemberRestorer:
             restarted = [name for name, was in (self._before or {}).items() if after.get(name, was).identity != was.identity]
             differences = await describe_crash_loops(self._environment, find_crash_suspects(self._record), restarted=restarted)
             applied = {window.node for window in self._windows if window.injected is not None}
-            processes = find_hit_processes([one for _, one in self._record.of(ev.FaultIntended) if one.node in applied])
+            processes = find_hit_processes(
+                [intent for _, intent in self._record.of(ev.FaultIntended) if intent.node in applied]
+            )
             differences = differences or tuple((await find_unstable_processes(self._environment, processes)).values())
         differences = (*self._version_problems, *differences)
         self._record_event(ev.EnvironmentVerified(clean=not differences, differences=differences))
@@ -290,7 +296,9 @@ def find_unconfirmed_injections(record: Record) -> tuple[FaultWindow, ...]:
         if event.bit:
             affected.setdefault(event.node, set()).add(event.member)
     windows = reversed(fault_windows(record))
-    return tuple(one for one in windows if one.injected is None or set(one.members) - affected.get(one.node, set()))
+    return tuple(
+        window for window in windows if window.injected is None or set(window.members) - affected.get(window.node, set())
+    )
 
 
 def late_effect_deadline(

@@ -24,7 +24,7 @@ class OwnerChanges:
     def __init__(self, record: Record) -> None:
         self._record = record
         self._last_faults = {member: window.intended for window in fault_windows(record) for member in window.members}
-        noted = ((one.where.removeprefix("service "), one.outside_at) for _, one in record.of(ev.ProblemNoted))
+        noted = ((noted.where.removeprefix("service "), noted.outside_at) for _, noted in record.of(ev.ProblemNoted))
         self._changed_during_run = {name for name, at in noted if at is not UNSET and at > self._last_faults.get(name, 0)}
         active = {window.node for window in outstanding_faults(record)}
         intents = [intent for _, intent in record.of(ev.FaultIntended)]

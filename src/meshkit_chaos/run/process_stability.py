@@ -49,7 +49,7 @@ async def _stays_up(environment: ListsProcesses, member: str, hit: ProcessHit) -
     while True:
         began = now()
         with contextlib.suppress(EnvironmentProblem):
-            running = (one.process.identity for one in find_matching(await environment.list_processes(member), hit))
+            running = (process.process.identity for process in find_matching(await environment.list_processes(member), hit))
             first_seen = {identity: first_seen.get(identity, now()) for identity in running}
             if any(began - since >= _STABLE_S for since in first_seen.values()):
                 return True

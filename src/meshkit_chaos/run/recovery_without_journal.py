@@ -91,7 +91,11 @@ async def _undo_upgrade(environment: StandingEnvironment, folder: Path) -> Recov
 
 def _find_data_problems(folder: Path) -> tuple[str, ...]:
     quarantine = load_quarantine(folder)
-    return tuple(one for one in quarantine.differences if one.startswith(NEEDS_ACCEPTANCE)) if quarantine else ()
+    return (
+        tuple(difference for difference in quarantine.differences if difference.startswith(NEEDS_ACCEPTANCE))
+        if quarantine
+        else ()
+    )
 
 
 def _open_existing(folder: Path) -> StandingEnvironment:

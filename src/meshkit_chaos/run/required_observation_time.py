@@ -77,8 +77,10 @@ def revert_outage_waits(plan: Plan, last_good: Mapping[str, int], revert_times: 
     Such an outage counts only if it never ends, and not at all with ``flaps: allowed``.
     """
     since = min(revert_times, default=None)
-    strict = (one for one in plan.scenario.objectives if one.flaps != "allowed")
-    timed = (one.indicator for one in strict if one.type.starts_at == "injection" or one.after is not None)
+    strict = (objective for objective in plan.scenario.objectives if objective.flaps != "allowed")
+    timed = (
+        objective.indicator for objective in strict if objective.type.starts_at == "injection" or objective.after is not None
+    )
     recent = (name for name in timed if since is not None and last_good.get(name, 0) >= since - _sampling_margin(plan))
     return dict.fromkeys(recent, plan.scenario.rollback.within.ns)
 

@@ -30,7 +30,11 @@ async def find_bad_indicators(
 ) -> list[str]:
     """Describe the ``indicators`` that have not become good when the rollback's time limit expires."""
     scenario = plan.scenario
-    of_workloads = {one.name for one in scenario.indicators if one.probe and isinstance(one.probe.check, WorkloadCheck)}
+    of_workloads = {
+        indicator.name
+        for indicator in scenario.indicators
+        if indicator.probe and isinstance(indicator.probe.check, WorkloadCheck)
+    }
     names = [name for name in indicators if name not in of_workloads]  # the workloads have ended
     collector = SampleCollector(
         make_sampler,

@@ -389,7 +389,7 @@ class Engine:
         """Record the state of all members before the first fault, and start detecting deaths."""
         await self._executor.versions.identify()
         members = await self._environment.members() if self._plan.environment.binaries and not self._state.deploys else ()
-        executables = tuple({one.digest: one for member in members for one in member.executables}.values())
+        executables = tuple({facts.digest: facts for member in members for facts in member.executables}.values())
         self._before = await self._environment.observe()
         self._deaths = DeathDetector(self._before)
         scenario, live = self._plan.scenario, self._collector.live_indicators
@@ -512,7 +512,9 @@ class Engine:
             return acknowledged  # a crashed member cannot list its values
         if self._executor.versions.rolled_back:  # the scenario's own rollback may have lost them
             may_lose = {
-                one.indicator for one in self._plan.scenario.objectives if one.on_workload and one.within != Duration(0)
+                objective.indicator
+                for objective in self._plan.scenario.objectives
+                if objective.on_workload and objective.within != Duration(0)
             }
             return self._added_before | {name: values for name, values in acknowledged.items() if name not in may_lose}
         return self._added_before
@@ -546,7 +548,9 @@ class Engine:
         if self._state.deploys or not self._state.abort:
             return not self._state.deploys
         _, differences = await compare_with_fingerprint(self._environment, self._before)
-        return bool(self._executor.targeted_members) and all(one.endswith(SETTING_DIFFERENCE) for one in differences)
+        return bool(self._executor.targeted_members) and all(
+            difference.endswith(SETTING_DIFFERENCE) for difference in differences
+        )
 
     async def _verify_again(self) -> None:
         """Withdraw a clean verification if a member has changed since, during the last probes or the workloads' final read."""

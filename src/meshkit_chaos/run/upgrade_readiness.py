@@ -115,7 +115,7 @@ class UpgradeReadiness:
                 results |= {(name, "platform"): statuses.get(name) for name in running}
             if (ready := self._plan.environment.ready) is not None:
                 checks = (self._environment.check(name, ready.check, within) for name in running)
-                results |= {(name, "ready"): one for name, one in zip(running, await asyncio.gather(*checks), strict=True)}
+                results |= {(name, "ready"): check for name, check in zip(running, await asyncio.gather(*checks), strict=True)}
         passing = {check for check, result in results.items() if result is not None and result.ok}
         self._passed |= passing
         return {check: result for check, result in results.items() if check in self._passed and check not in passing}

@@ -31,7 +31,7 @@ _ADVICE: Final = "to keep the new version, use `meshkit-chaos recover --accept -
 
 def format_recover_command(environment_id: str, differences: Collection[str]) -> str:
     """Return the command that clears a dirty environment. A plain ``recover`` cannot verify that data was repaired."""
-    needs_acceptance = any(one.startswith(NEEDS_ACCEPTANCE) for one in differences)
+    needs_acceptance = any(difference.startswith(NEEDS_ACCEPTANCE) for difference in differences)
     return f"meshkit-chaos recover {environment_id}" + " --accept --wait 5m" * needs_acceptance
 
 

@@ -30,7 +30,7 @@ class VersionTracker:
     def __init__(self, plan: Plan, environment: Environment, emit: Callable[[ev.AnyEvent], None]) -> None:
         self._environment, self._emit = environment, emit
         self._targets = {name for node in upgrade_nodes(plan.nodes) for name in node.step.target.names}
-        self._members = {one.name for one in plan.environment.members}
+        self._members = {member.name for member in plan.environment.members}
         self._source = environment if self._targets and isinstance(environment, ChangesVersions) else None
         self._old: dict[str, ev.MemberUp] = {}
         self._new: dict[str, ev.MemberUp] = {}
@@ -60,7 +60,7 @@ class VersionTracker:
     async def identify(self) -> None:
         """Record both versions before any upgrade, so that even a new version that cannot start gets the result."""
         if self._source is not None:
-            self._old = {one.name: one for one in await self._environment.members()}
+            self._old = {event.name: event for event in await self._environment.members()}
             await self.update_record()
 
     async def update_record(self) -> None:
@@ -95,9 +95,9 @@ class VersionTracker:
         """
         versions = self._source and self._source.member_versions
         accepted = versions.accepted if isinstance(versions, InstalledVersions) else ()
-        new = {one.binary_digest for name, one in self._new.items() if not self._is_unchanged(name)} - {""}
-        members = (one for name, one in self._old.items() if name in self._members)
-        if early := [one.name for one in members if one.name in accepted or one.binary_digest in new]:
+        new = {event.binary_digest for name, event in self._new.items() if not self._is_unchanged(name)} - {""}
+        members = (event for name, event in self._old.items() if name in self._members)
+        if early := [event.name for event in members if event.name in accepted or event.binary_digest in new]:
             raise EnvironmentProblem(f"the new version was already running on {format_list(early)}", hint=_ALREADY_NEW_HINT)
 
     def begin(self, calls: Iterable[LeverCall], states: Mapping[str, MemberState], *, is_persistent: bool) -> None:

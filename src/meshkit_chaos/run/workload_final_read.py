@@ -69,14 +69,14 @@ class _Drains:
 
     def add_round(self, answers: Sequence[_Answer]) -> bool:
         """Add the answer of each member that gave one, and return whether they contain a new message."""
-        known, distinct = len(self.seen), {one.values for one in answers}
-        unchanged = distinct == {one.values for one in self.answers[-1:]}
+        known, distinct = len(self.seen), {reply.values for reply in answers}
+        unchanged = distinct == {reply.values for reply in self.answers[-1:]}
         self.repeats = 0 if len(distinct) != 1 else self.repeats + 1 if unchanged else 1
-        for one in answers:
-            before = set(self._latest.get(one.member, ()))
-            self.removes = self.removes or (not self.leaves and bool(before) and before.isdisjoint(one.values))
-            self._latest[one.member] = one.values
-            self.seen.update(one.values)
+        for answer in answers:
+            before = set(self._latest.get(answer.member, ()))
+            self.removes = self.removes or (not self.leaves and bool(before) and before.isdisjoint(answer.values))
+            self._latest[answer.member] = answer.values
+            self.seen.update(answer.values)
         self.answers += answers
         return len(self.seen) > known
 
@@ -95,13 +95,13 @@ class _Drains:
         differs: it is read again at once, and has the same messages.
         """
         stuck = set(self.answers[-1].values)
-        if self.leaves or not all(stuck.issubset(one.values) for one in self.answers):
+        if self.leaves or not all(stuck.issubset(answer.values) for answer in self.answers):
             return []
         others = acknowledged - stuck
-        returned = Counter(value for one in self.answers for value in set(one.values) if value in others)
+        returned = Counter(value for answer in self.answers for value in set(answer.values) if value in others)
         if others.isdisjoint(self.answers[0].values) or max(returned.values()) > 1:
             return []
-        return [one for one in self.answers if not others.isdisjoint(one.values)]
+        return [answer for answer in self.answers if not others.isdisjoint(answer.values)]
 
     def deliveries(self, acknowledged: Set[Hashable]) -> list[_Answer]:
         """Return the drains that belong in the history. Raises IncompleteRead if two members removed the same message.
@@ -110,15 +110,17 @@ class _Drains:
         """
         if self.is_log:
             return [*self._removing_answers(acknowledged), self.answers[-1]]
-        members_of = Counter(message for _, message in {(one.member, value) for one in self.answers for value in one.values})
+        members_of = Counter(
+            message for _, message in {(answer.member, value) for answer in self.answers for value in answer.values}
+        )
         if shared := {message for message, count in members_of.items() if count > 1}:
-            names = format_list(dict.fromkeys(one.member for one in self.answers if not shared.isdisjoint(one.values)))
+            names = format_list(dict.fromkeys(answer.member for answer in self.answers if not shared.isdisjoint(answer.values)))
             raise IncompleteRead(
                 f"the final drains of {names} returned the same {format_count(len(shared), 'message')}; if a deposed primary "
                 "may still have answered, add a `rollback.verify` that waits until there is one primary"
             )
         # Only the last, empty answer shows a loss: an unknown drain before it may have taken a batch.
-        return [*(one for one in self.answers[:-1] if one.values), self.answers[-1]]
+        return [*(answer for answer in self.answers[:-1] if answer.values), self.answers[-1]]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -243,7 +245,7 @@ class FinalRead:
 
     def _require_time_left(self, key: str, answers: Sequence[_Answer], *, read_at: int) -> None:
         """Raise IncompleteRead if there is no time to read again. ``answers`` are those that were not final."""
-        lacking = {one.member: len(self.expected[key] - set(one.values)) for one in answers}
+        lacking = {answer.member: len(self.expected[key] - set(answer.values)) for answer in answers}
         if not self._lacking:
             self._disagreed_at = self.clock.monotonic_ns()
         if fewer := {member: count for member, count in lacking.items() if count < self._lacking.get(member, count + 1)}:
@@ -255,9 +257,9 @@ class FinalRead:
         # A `drain` without a `read` may have removed the values that an answer lacks.
         is_settled = "read" in self.workload.operations and read_at >= self._caught_up_at + longest_pause
         sizes = ", ".join(
-            f"{one.member} has {format_count(len(one.values), 'value')}"
-            + f" ({lacking[one.member]:,} missing)" * bool(lacking[one.member])
-            for one in answers
+            f"{answer.member} has {format_count(len(answer.values), 'value')}"
+            + f" ({lacking[answer.member]:,} missing)" * bool(lacking[answer.member])
+            for answer in answers
         )
         order = ", or another order," * (self.workload.model != "set")
         raise IncompleteRead(
@@ -269,7 +271,7 @@ class FinalRead:
         """Read a set from all members, until those that answer agree."""
         while True:
             read_at, answers = self.clock.monotonic_ns(), await self._ask_all_members(key, self.record)
-            if len({frozenset(one.values) for one in answers}) != 1:
+            if len({frozenset(answer.values) for answer in answers}) != 1:
                 self._require_time_left(key, answers, read_at=read_at)
                 await asyncio.sleep(_LONG_PAUSE_S if answers else RETRY_PAUSE_S)
             elif self._is_final(key, answers[0].values, read_at=read_at):
@@ -287,12 +289,12 @@ class FinalRead:
         try:
             kept = await self._drain_until_final(key, drains, events.append)
         finally:
-            delivered = {one.values for one in kept}
-            others = (one for one in drains.answers if one.values and one.values not in delivered)
-            reads = {(one.member, one.values): one.process for one in others}.values()
-            names = dict.fromkeys(reads, "read") | {one.process: "drain" for one in kept}
+            delivered = {answer.values for answer in kept}
+            others = (answer for answer in drains.answers if answer.values and answer.values not in delivered)
+            reads = {(answer.member, answer.values): answer.process for answer in others}.values()
+            names = dict.fromkeys(reads, "read") | {answer.process: "drain" for answer in kept}
             is_log = drains.is_log and len(kept) < 2
-            answered = {one.process for one in drains.answers}
+            answered = {answer.process for answer in drains.answers}
             for event in events:
                 if event.process in names:
                     self.record(structs.replace(event, f=names[event.process]))
@@ -306,7 +308,7 @@ class FinalRead:
             has_new = drains.add_round(answers)
             if drains.is_empty or drains.is_log:
                 kept = drains.deliveries(self.expected[key])
-                if self._is_final(key, [message for one in kept for message in one.values], read_at=read_at):
+                if self._is_final(key, [message for answer in kept for message in answer.values], read_at=read_at):
                     return kept
                 await (asyncio.sleep(_EMPTY_PAUSE_S) if drains.is_empty else self._wait_for_late_values())
             elif not ((is_first and answers) or 1 < drains.repeats < _ATTEMPTS):

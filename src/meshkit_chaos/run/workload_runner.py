@@ -191,7 +191,7 @@ class _RunningWorkload:
                     silent.add(member)
                 elif reply.value is not None:
                     found.update(
-                        (key, hashable(one)) for one in (reply.value if isinstance(reply.value, list) else [reply.value])
+                        (key, hashable(item)) for item in (reply.value if isinstance(reply.value, list) else [reply.value])
                     )
         finally:
             await client.close()
@@ -247,7 +247,7 @@ class _RunningWorkload:
     def _redact_value(self, value: Any) -> Any:
         """Redact secrets from a value that the system returned. Workloads write only numbers, so anything else becomes text."""
         if isinstance(value, list):
-            return [self._redact_value(one if isinstance(one, int | float | str) else repr(one)) for one in value]
+            return [self._redact_value(item if isinstance(item, int | float | str) else repr(item)) for item in value]
         if not (isinstance(value, int) or (isinstance(value, float) and math.isfinite(value))):
             return value if value is None else self._to_storable_text(value)
         if 0 < value <= self._last_number:
@@ -278,7 +278,7 @@ class _RunningWorkload:
         times = [took.result() for took in begun]
         if check.measure == "success":
             return CheckResult(True, value=1 - times.count(None) / len(times))
-        slowest = max(self.workload.timeout.seconds if one is None else one for one in times)
+        slowest = max(self.workload.timeout.seconds if seconds is None else seconds for seconds in times)
         if None in times and good is not None and good.assess(slowest) == "good":
             return not_checked(
                 f"an operation failed, and the workload's timeout of {self.workload.timeout} is below the threshold"
@@ -292,9 +292,11 @@ class WorkloadRunner:
     def __init__(self, plan: Plan, environment: Environment, clock: Clock, *, run: str) -> None:
         self._within, self._clock = plan.scenario.rollback.within, clock
         self._workloads = {
-            one.name: _RunningWorkload(one, plan, environment, clock, run=run) for one in plan.scenario.workloads
+            workload.name: _RunningWorkload(workload, plan, environment, clock, run=run) for workload in plan.scenario.workloads
         }
-        self._thresholds = {one.probe.name: one.band for one in plan.scenario.indicators if one.probe is not None}
+        self._thresholds = {
+            indicator.probe.name: indicator.band for indicator in plan.scenario.indicators if indicator.probe is not None
+        }
         self._clients: list[asyncio.Task[None]] = []
         self._sink: SampleSink | None = None
         self._writing = asyncio.Lock()
@@ -338,7 +340,9 @@ class WorkloadRunner:
         sink, self._sink = self._sink, None
         if sink is None:
             return
-        await asyncio.gather(*(one.await_final_grant(within=self._within, aborted=aborted) for one in self._workloads.values()))
+        await asyncio.gather(
+            *(workload.await_final_grant(within=self._within, aborted=aborted) for workload in self._workloads.values())
+        )
         for running in self._workloads.values():
             running.stopping = True
         if aborted():

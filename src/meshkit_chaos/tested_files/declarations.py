@@ -58,12 +58,12 @@ class Declarations:
     def select_new_files(self, untracked: Iterable[str], tracked: Collection[str]) -> list[str]:
         """Return the untracked files that count: those in a declared path, or near a system file with the same suffix."""
         kinds = {_kind_of(path) for path in tracked if posixpath.splitext(path)[1] and self.is_system(path)}
-        declared = [one for one in (*self.inputs, *self.sources) if one != "."]
+        declared = [path for path in (*self.inputs, *self.sources) if path != "."]
 
         def has_relative(path: str) -> bool:
             folder, suffix = _kind_of(path)
             folders = (folder, *map(str, PurePosixPath(folder).parents))  # "." is not the root's name, so it matches nothing
-            return any((one, suffix) in kinds for one in folders)
+            return any((folder, suffix) in kinds for folder in folders)
 
         found = (path for path in untracked if (has_relative(path) or matches(path, declared)) and self.is_system(path))
         return [path for path in found if not any(map(has_skipped_name, path.split("/")))]
@@ -97,7 +97,7 @@ def read_declarations(
         test=(*from_root(project.test_inputs), *find_scripts(scenarios, environment, tracked)),
         stamps=from_root(project.stamps),
         own=frozenset((*own_files, *map(str, project.listed_files))),
-        other_projects=tuple(one for one in projects if not matches(home or ".", (one,)) and one != "."),
+        other_projects=tuple(folder for folder in projects if not matches(home or ".", (folder,)) and folder != "."),
     )
 
 
@@ -116,8 +116,8 @@ def project_folders(tracked: Iterable[str]) -> list[str]:
 def nearest_project(path: str, folders: Iterable[str]) -> str | None:
     """Return the directory of the project that a path belongs to, if any."""
     return max(
-        (one for one in folders if matches(posixpath.normpath(path), (one,))),
-        key=lambda one: (one != ".", len(one)),
+        (folder for folder in folders if matches(posixpath.normpath(path), (folder,))),
+        key=lambda folder: (folder != ".", len(folder)),
         default=None,
     )
 
@@ -129,7 +129,7 @@ def is_never_system(path: str) -> bool:
 
 def matches(path: str, patterns: Iterable[str]) -> bool:
     """Return whether a path is one of these paths or globs, or lies in one."""
-    return any(one in (".", path) or path.startswith(f"{one}/") or fnmatchcase(path, one) for one in patterns)
+    return any(pattern in (".", path) or path.startswith(f"{pattern}/") or fnmatchcase(path, pattern) for pattern in patterns)
 
 
 def list_versions(environment: EnvironmentDescription) -> tuple[EnvironmentDescription, ...]:
@@ -140,7 +140,9 @@ def list_versions(environment: EnvironmentDescription) -> tuple[EnvironmentDescr
 def source_paths(environment: EnvironmentDescription) -> list[str]:
     """Return the paths of the ``binaries`` that the system uses without a build."""
     used = binaries_used_by(*environment.members, *environment.dependencies)
-    return [_locate(environment, one.path) for name, one in environment.binaries.items() if name in used and not one.build]
+    return [
+        _locate(environment, binary.path) for name, binary in environment.binaries.items() if name in used and not binary.build
+    ]
 
 
 def find_scripts(scenarios: Iterable[Scenario], environment: EnvironmentDescription, tracked: Collection[str]) -> list[str]:
@@ -148,11 +150,11 @@ def find_scripts(scenarios: Iterable[Scenario], environment: EnvironmentDescript
 
     A file that the system's own commands name too belongs to the system.
     """
-    scenarios = [structs.replace(one, prerequisites=()) for one in scenarios]
+    scenarios = [structs.replace(scenario, prerequisites=()) for scenario in scenarios]
     tooling = structs.replace(environment, levers={}, observe=None, ready=None, drain=None, clients=(), dependencies=())
     test = [use.argv for use in (*scenario_commands(scenarios), *environment_commands(tooling, used_by=scenarios))]
     test += [client.command for client in environment.clients if not client.once]
-    system = [one.command for one in _list_programs(environment)]
+    system = [member.command for member in _list_programs(environment)]
     system += [client.command for client in environment.clients if client.once]
     system += [(*lever.do,) for lever in environment.levers.values()]
     named = set(_name_paths(test, environment)) - set(_name_paths(system, environment))
@@ -167,9 +169,9 @@ def hash_settings(environment: EnvironmentDescription) -> str:
     programs = _list_programs(environment)
     settings = (
         [getattr(environment, key) for key in SYSTEM_KEYS],
-        sorted({encode((one.command, one.env, one.files, one.user)).decode() for one in programs}),
-        [(one.command, one.env) for one in environment.clients if one.once],
-        {name: (one.build or one.path, one.digest) for name, one in environment.binaries.items()},
+        sorted({encode((member.command, member.env, member.files, member.user)).decode() for member in programs}),
+        [(client.command, client.env) for client in environment.clients if client.once],
+        {name: (binary.build or binary.path, binary.digest) for name, binary in environment.binaries.items()},
         environment.upgrade.new if environment.upgrade else None,
     )
     return hashlib.sha256(encode(settings)).hexdigest()[:16]

@@ -55,7 +55,7 @@ def compare_lists(first: Mapping[str, str], second: Mapping[str, str]) -> Samene
 def differing_paths(first: Mapping[str, str], second: Mapping[str, str]) -> list[str]:
     """Return the paths that only one list has, or that have two different hashes."""
     pairs = ((path, first.get(path), second.get(path)) for path in sorted(first.keys() | second.keys()))
-    return [path for path, one, other in pairs if one != other and "" not in (one, other)]
+    return [path for path, own, other in pairs if own != other and "" not in (own, other)]
 
 
 def hash_list(files: Mapping[str, str]) -> str:

@@ -64,7 +64,7 @@ class FilesOfCommit:
     def find_edits(self) -> FileList:
         """Return the working tree's changes since the commit, including the new files that count."""
         new = self.declared.select_new_files(self.checkout.list_untracked(), self._tracked)
-        new = [path for path in new if not any(is_skipped(self.checkout.root / one) for one in Path(path).parents[:-1])]
+        new = [path for path in new if not any(is_skipped(self.checkout.root / file) for file in Path(path).parents[:-1])]
         return self.checkout.list_edits(self.commit) | self.checkout.hash_files(new)
 
     def find_edited_system_files(self) -> tuple[str, ...]:
@@ -116,7 +116,9 @@ class FilesOfCommit:
 
 def select_scripts(declared: Declarations, tracked: FileList) -> list[str]:
     """Return the tracked files of the test, apart from the tool's own files."""
-    return [one for one in tracked if matches(one, declared.test) and not (declared.is_system(one) or is_never_system(one))]
+    return [
+        path for path in tracked if matches(path, declared.test) and not (declared.is_system(path) or is_never_system(path))
+    ]
 
 
 def _read_digest(path: Path) -> str:
