@@ -15,12 +15,12 @@ import yaml
 from virtual_runs import plan_of
 
 from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.fingerprints import diff_fingerprints
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, Fault, ParameterValue
 from meshkit_chaos.plan import AdjustNode, HoldNode, InjectNode, Plan, RevertNode
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.fault_executor import FaultExecutor
-from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
 from meshkit_chaos.run_journal import events as ev
 
 MEMBER = "node-1"

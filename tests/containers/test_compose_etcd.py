@@ -16,8 +16,8 @@ from private_docker_engine import PrivateEngine
 from small_compose_project import ROOT, deployed, running_project, write_project
 from test_lab_start_during_fault import STEPS, assert_passes
 
+from meshkit_chaos.environments.fingerprints import diff_fingerprints
 from meshkit_chaos.faults import Join, Leave
-from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 PACK, EXAMPLE = ROOT / "src/meshkit_chaos/packs/etcd", ROOT / "examples/etcd"

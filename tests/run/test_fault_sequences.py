@@ -9,9 +9,9 @@ import httpx2
 import pytest
 from virtual_runs import ENVIRONMENT, INDICATORS, SECOND, FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
+from meshkit_chaos.environments.fingerprints import diff_fingerprints
 from meshkit_chaos.faults import LinkPolicy, MemberState, Shape
 from meshkit_chaos.report.event_descriptions import describe_targets
-from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
 from meshkit_chaos.run_journal import events as ev
 
 OPTIONAL = "[{converge: one-leader, within: 5s, disturbance: optional}]"

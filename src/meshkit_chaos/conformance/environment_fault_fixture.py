@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from meshkit_chaos.environments.fingerprints import diff_fingerprints
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import Aim, Fault, LeverCall, LeverName, ParameterValue, States
 from meshkit_chaos.json_codec import encode
-from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
 from meshkit_chaos.slo import Duration
 
 _FAULT_DURATION: Final = Duration(60 * 10**9)

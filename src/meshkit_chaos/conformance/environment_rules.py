@@ -10,6 +10,7 @@ from functools import partial
 from typing import Final
 
 from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case
+from meshkit_chaos.environments.fingerprints import diff_fingerprints
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import (
@@ -45,7 +46,6 @@ from meshkit_chaos.faults import (
     lever_name,
 )
 from meshkit_chaos.faults.member_impairment_types import FileDamage, PowerLoss
-from meshkit_chaos.run.fault_rollback_verification import diff_fingerprints
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration
 

@@ -14,6 +14,7 @@ from typing import Final
 from meshkit_chaos.campaign.invocation_event_log import DEFAULT_RESULTS, LOG, RUNS, InvocationStarted, read_invocation_log
 from meshkit_chaos.campaign.result_loader import find_dirty_runs
 from meshkit_chaos.clock import SystemClock, boot_id
+from meshkit_chaos.environments.fingerprints import BUILD_DIFFERENCES, SETTING_DIFFERENCE
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.shared_template_variables import with_variables
@@ -45,7 +46,6 @@ from meshkit_chaos.execution.run_request import Locking
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.judge.final_environment_state import determine_environment_state
 from meshkit_chaos.logs import logger
-from meshkit_chaos.run.fault_rollback_verification import BUILD_DIFFERENCES, SETTING_DIFFERENCE
 from meshkit_chaos.run.recovery_without_journal import accept_current_state, recover_without_journal
 from meshkit_chaos.run.rollback_after_crash import (
     RecoveryOptions,

@@ -8,9 +8,9 @@ import sys
 from collections.abc import Collection
 from typing import Final
 
+from meshkit_chaos.environments.fingerprints import SETTING_DIFFERENCE
 from meshkit_chaos.environments.protocol import Environment, RestartsCrashes
 from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.run.fault_rollback_verification import SETTING_DIFFERENCE
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 

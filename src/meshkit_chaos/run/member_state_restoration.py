@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final
 
 from meshkit_chaos.clock import Clock
+from meshkit_chaos.environments.fingerprints import SETTING_DIFFERENCE, diff_fingerprints, ignore_digests
 from meshkit_chaos.environments.protocol import (
     Environment,
     HasHealthChecks,
@@ -26,12 +27,9 @@ from meshkit_chaos.faults.member_action_types import SelectVersion
 from meshkit_chaos.faults.upgrade import UPGRADE
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops, find_crash_suspects
 from meshkit_chaos.run.fault_rollback_verification import (
-    SETTING_DIFFERENCE,
     compare_with_fingerprint,
     describe_not_ready,
     describe_not_running,
-    diff_fingerprints,
-    ignore_digests,
     restore_sidecars,
     run_undo_calls,
 )

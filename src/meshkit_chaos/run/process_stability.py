@@ -9,10 +9,10 @@ from collections.abc import Collection, Sequence
 from typing import Final
 
 from meshkit_chaos.environments.actions.child_process_signals import find_matching
+from meshkit_chaos.environments.fingerprints import SETTING_DIFFERENCE
 from meshkit_chaos.environments.protocol import Environment, ListsProcesses
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Impose, ProcessHit
-from meshkit_chaos.run.fault_rollback_verification import SETTING_DIFFERENCE
 from meshkit_chaos.run_journal import events as ev
 
 _STABLE_S: Final = 15

@@ -15,6 +15,7 @@ from msgspec import UNSET
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.api_gateway_outage_detector import watch_gateway
+from meshkit_chaos.environments.fingerprints import SETTING_DIFFERENCE, ignore_digests
 from meshkit_chaos.environments.protocol import (
     Environment,
     HasHealthChecks,
@@ -33,10 +34,8 @@ from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, st
 from meshkit_chaos.run.crash_loop_detection import describe_crash_loops
 from meshkit_chaos.run.fault_executor import FaultExecutor
 from meshkit_chaos.run.fault_rollback_verification import (
-    SETTING_DIFFERENCE,
     compare_with_fingerprint,
     describe_moved_roles,
-    ignore_digests,
     restore_sidecars,
     run_undo_calls,
 )

@@ -7,13 +7,13 @@ from typing import Final
 
 from msgspec import UNSET, structs
 
+from meshkit_chaos.environments.fingerprints import ANY_DIGEST
 from meshkit_chaos.environments.installed_versions import InstalledVersions
 from meshkit_chaos.environments.protocol import ChangesVersions, Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import LeverCall, MemberState, SelectVersion
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.plan.upgrade_steps import upgrade_nodes
-from meshkit_chaos.run.fault_rollback_verification import ANY_DIGEST
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.text_formatting import format_list
 

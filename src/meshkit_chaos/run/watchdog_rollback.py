@@ -15,6 +15,7 @@ from typing import Final
 import msgspec
 
 from meshkit_chaos.clock import Clock, format_iso
+from meshkit_chaos.environments.fingerprints import SETTING_DIFFERENCE
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.state_directory import (
     STATE,
@@ -27,7 +28,6 @@ from meshkit_chaos.environments.state_directory import (
     save_state,
 )
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy
-from meshkit_chaos.run.fault_rollback_verification import SETTING_DIFFERENCE
 from meshkit_chaos.run.owner_changes import OwnerChanges
 from meshkit_chaos.run.rollback_after_crash import (
     RecoveryOptions,
