@@ -425,7 +425,7 @@ class StuckMesh(SimulatedEnvironment):
 
 
 FAILURES_AFTER_RUNS = [
-    ("report.html_report.render_html_report", raise_internal_error),
+    ("execution.report_file_writer.render_html_report", raise_internal_error),
     ("execution.report_file_writer.junit_xml", raise_internal_error),
     ("execution.report_file_writer.encode_verdict", raise_internal_error),
     ("execution.report_file_writer.render_summary", raise_internal_error),
@@ -483,7 +483,7 @@ def test_dirty_records_exit_with_3_despite_internal_error(tmp_path: Path, monkey
 
 def test_one_broken_report_does_not_prevent_others(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The verdict is printed and the other reports are written, but the command exits with code 5."""
-    monkeypatch.setattr("meshkit_chaos.report.html_report.render_html_report", raise_internal_error)
+    monkeypatch.setattr("meshkit_chaos.execution.report_file_writer.render_html_report", raise_internal_error)
     ended = command("run", "--file", write_passing_scenario(tmp_path), "--out", tmp_path / "results", "--format", "json")
     assert ended.code == 5
     assert ended.data["verdict"] == "pass"
@@ -495,5 +495,5 @@ def test_one_broken_report_does_not_prevent_others(tmp_path: Path, monkeypatch: 
 
 def test_demo_with_broken_report_exits_with_5(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Expected scenario results do not make up for an internal error."""
-    monkeypatch.setattr("meshkit_chaos.report.html_report.render_html_report", raise_internal_error)
+    monkeypatch.setattr("meshkit_chaos.execution.report_file_writer.render_html_report", raise_internal_error)
     assert command("demo", "--simulated", "--out", tmp_path / "results").code == 5

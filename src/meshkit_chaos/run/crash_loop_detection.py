@@ -15,10 +15,10 @@ from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 
 _CRASH_LOOP: Final = f" keeps crashing, which it did not do {SETTING_DIFFERENCE}"
-_STABLE_S: Final = 30
-_TIMEOUT_S: Final = 100
+_CONTAINER_STABLE_S: Final = 30
+_CONTAINER_TIMEOUT_S: Final = 100
 """This exceeds Docker's longest back-off, of a minute, plus the stable period."""
-_POLL_INTERVAL_S: Final = 1
+_CONTAINER_POLL_INTERVAL_S: Final = 1
 
 
 async def describe_crash_loops(
@@ -35,18 +35,18 @@ async def describe_crash_loops(
     except EnvironmentProblem as error:
         return (f"it could not be observed: {error.message}",) if suspects or restarted else ()
     if first:
-        sys.stderr.write(f"checking that {', '.join(first)} stays up for {_STABLE_S} s …\n")
+        sys.stderr.write(f"checking that {', '.join(first)} stays up for {_CONTAINER_STABLE_S} s …\n")
     now = asyncio.get_running_loop().time
-    last, up_since, until = dict(first), dict.fromkeys(first, now()), now() + _TIMEOUT_S
+    last, up_since, until = dict(first), dict.fromkeys(first, now()), now() + _CONTAINER_TIMEOUT_S
     while any(last[name][0] < first[name][0] + 2 for name in up_since) and now() < until:
-        await asyncio.sleep(_POLL_INTERVAL_S)
+        await asyncio.sleep(_CONTAINER_POLL_INTERVAL_S)
         with contextlib.suppress(EnvironmentProblem):
             current = await environment.read_restarts(up_since)
             up_since = {name: since for name, since in up_since.items() if name in current}  # its owner has repaired it
             for name in tuple(up_since):
                 if current[name] != (last[name][0], True):
                     up_since[name] = now()
-                elif now() - up_since[name] >= _STABLE_S:
+                elif now() - up_since[name] >= _CONTAINER_STABLE_S:
                     del up_since[name]
             last |= current
     return tuple(name + _CRASH_LOOP for name in up_since)

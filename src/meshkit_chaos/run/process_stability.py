@@ -15,10 +15,10 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Impose, ProcessHit
 from meshkit_chaos.run_journal import events as ev
 
-_STABLE_S: Final = 15
-_TIMEOUT_S: Final = 30
+_PROCESS_STABLE_S: Final = 15
+_PROCESS_TIMEOUT_S: Final = 30
 """How long to wait for the start of a process that stays up."""
-_POLL_INTERVAL_S: Final = 1
+_PROCESS_POLL_INTERVAL_S: Final = 1
 ProcessTarget = tuple[str, ProcessHit]
 
 
@@ -33,10 +33,10 @@ async def find_unstable_processes(environment: Environment, targets: Collection[
     """Watch the targets, and return a message for each member whose process does not stay up."""
     if not targets or not isinstance(environment, ListsProcesses):
         return {}
-    sys.stderr.write(f"checking that each targeted process stays up for {_STABLE_S} s …\n")
+    sys.stderr.write(f"checking that each targeted process stays up for {_PROCESS_STABLE_S} s …\n")
     stable = await asyncio.gather(*(_stays_up(environment, member, hit) for member, hit in targets))
     return {
-        member: f"the process {hit.program or hit.arguments!r} of {member} does not stay up for {_STABLE_S} s, "
+        member: f"the process {hit.program or hit.arguments!r} of {member} does not stay up for {_PROCESS_STABLE_S} s, "
         f"but it was running {SETTING_DIFFERENCE}"
         for (member, hit), stays_up in zip(targets, stable, strict=True)
         if not stays_up
@@ -45,14 +45,14 @@ async def find_unstable_processes(environment: Environment, targets: Collection[
 
 async def _stays_up(environment: ListsProcesses, member: str, hit: ProcessHit) -> bool:
     now = asyncio.get_running_loop().time
-    until, first_seen = now() + _TIMEOUT_S, dict[str, float]()
+    until, first_seen = now() + _PROCESS_TIMEOUT_S, dict[str, float]()
     while True:
         began = now()
         with contextlib.suppress(EnvironmentProblem):
             running = (process.process.identity for process in find_matching(await environment.list_processes(member), hit))
             first_seen = {identity: first_seen.get(identity, now()) for identity in running}
-            if any(began - since >= _STABLE_S for since in first_seen.values()):
+            if any(began - since >= _PROCESS_STABLE_S for since in first_seen.values()):
                 return True
-        if began >= until + (_STABLE_S if first_seen else 0):
+        if began >= until + (_PROCESS_STABLE_S if first_seen else 0):
             return False
-        await asyncio.sleep(_POLL_INTERVAL_S)
+        await asyncio.sleep(_PROCESS_POLL_INTERVAL_S)
