@@ -175,11 +175,12 @@ def test_memory_limit_kills_a_process_that_exceeds_it(tmp_path: Path, engine: Pr
 def test_the_hosts_network_is_never_shaped(corner: Sandbox, engine: PrivateEngine) -> None:
     """A host-network member can be killed and started, but both the run and the action reject network faults."""
     compose = f"services:\n  node:{SERVER}    network_mode: host\n"
-    write_project(corner.folder, MESH, compose)
+    mesh_file = MESH.replace("yaml]", "yaml], host_ports: []")
+    write_project(corner.folder, mesh_file, compose)
     run = corner.run("everything")
     assert run.ended(within=180) == 2
     assert "its network (network_mode: host)" in run.said()
-    single = MESH.replace("replicas: 3", "replicas: 1") + "accept_risks: [outside-access]\n"
+    single = mesh_file.replace("replicas: 3", "replicas: 1") + "accept_risks: [outside-access]\n"
 
     async def work() -> None:
         async with deployed(corner.folder, single, compose) as mesh:

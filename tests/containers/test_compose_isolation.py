@@ -169,13 +169,19 @@ def test_plan_rejects_a_taken_subnet_and_a_taken_host_port(corner: Sandbox) -> N
     a = shell_service("true", "ports: ['28080:8080']", "environment: {PEER: '${HOST:?}:28080'}")
     compose = f"services: {{a: {a}}}\nnetworks: {{default: {{ipam: {{config: [subnet: 10.96.0.0/24]}}}}}}"
     (corner.folder / ".env").write_text("HOST=elsewhere\n")
-    mesh = mesh_of("[a]").replace("yaml]", "yaml], variables: {HOST: host.docker.internal, PATH: /nowhere}")
+    mesh = mesh_of("[a]").replace(
+        "yaml]", "yaml], host_ports: [28080], variables: {HOST: host.docker.internal, PATH: /nowhere}"
+    )
     with running_project(corner.folder, mesh, compose):
         write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 1s}", RECOVERS)
         code, printed, _ = corner.command("plan", "--format=json")
         port, subnet = json.loads(printed)["cannot_run"]
         assert (code, "staging-a-1 is using that port" in port, "staging_default already uses" in subnet) == (2, True, True)
     assert corner.command("plan")[0] == 0
+    write_project(corner.folder, mesh.replace("host_ports: [28080], ", ""), compose)
+    write_scenario(corner.folder, "{fault: kill, target: {names: [a]}, hold: 1s}", RECOVERS)
+    code, printed, _ = corner.command("plan", "--format=json")
+    assert (code, "a names the host as host.docker.internal" in printed) == (2, True)
 
 
 @pytest.mark.nightly

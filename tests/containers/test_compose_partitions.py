@@ -61,7 +61,9 @@ def test_traffic_through_a_host_port_works_but_gives_no_pass(corner: Sandbox) ->
     """The port keeps its number, and packets that go around the partition make the run invalid."""
     a = polling("host.docker.internal:28082", "extra_hosts: ['host.docker.internal:host-gateway']")
     b = shell_service("touch /etc/peer", "ports: ['28082:8080']")
-    write_project(corner.folder, mesh_of("[a, b]"), f"services: {{a: {a}, b: {b}}}")
+    write_project(
+        corner.folder, mesh_of("[a, b]").replace("yaml]", "yaml], host_ports: [28082]"), f"services: {{a: {a}, b: {b}}}"
+    )
     write_scenario(
         corner.folder, "{until: peer, timeout: 30s}, {fault: partition, target: {names: [a]}, hold: 4s}", STAYS, more=PEER
     )

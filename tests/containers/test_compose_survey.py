@@ -10,7 +10,7 @@ import pytest
 
 from meshkit_chaos.environments.command_allowlist import CommandUse
 from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.host_port_references import find_used_host_ports
+from meshkit_chaos.environments.kinds.compose.host_port_references import require_host_ports
 from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
     describe_outside_references,
     find_command_conflicts,
@@ -19,27 +19,27 @@ from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
 )
 from meshkit_chaos.environments.kinds.compose.shared_data import find_shared_places
 
-GATEWAY = {"extra_hosts": ["outside=host-gateway"]}
 PUBLISHER = {"ports": [{"published": "7001", "target": 1}, {"published": "7002-7003", "target": 2}]}
 
 
 @pytest.mark.parametrize(
-    ("service", "ports"),
+    ("service", "rejected"),
     [
-        ({"command": ["--join=host.docker.internal:7001"]}, {7001}),
-        ({"environment": {"PEER": "http://192.0.2.1:7003/", "UNSET": None}}, {7003}),
-        ({"environment": {"PEER": "192.0.2.11:7003", "OWN": "localhost:7001"}}, set()),
-        (GATEWAY | {"environment": {"TRACES": "outside:4317"}}, {4317}),
-        (GATEWAY | {"command": ["--announce-ip", "outside"]}, {7001, 7002, 7003}),
-        ({"post_start": [{"command": ["register", "192.0.2.1:7002"]}]}, {7002}),
-        ({"pre_stop": [{"command": ["leave"], "environment": {"PEER": "host.docker.internal:7001"}}]}, {7001}),
-        (GATEWAY, {7001, 7002, 7003}),
-        ({"network_mode": "host", "command": ["localhost:7002"]}, {7002}),
+        ({"command": ["--join=host.docker.internal:7001"]}, True),
+        ({"environment": {"PEER": "http://192.0.2.1:7003/", "UNSET": None}}, True),
+        ({"environment": {"PEER": "192.0.2.11:7003", "OWN": "localhost:7001"}}, False),
+        ({"post_start": [{"command": ["register", "192.0.2.1:7002"]}]}, True),
+        ({"pre_stop": [{"command": ["leave"], "environment": {"PEER": "host.docker.internal:7001"}}]}, True),
+        ({"extra_hosts": ["outside=host-gateway"]}, True),
+        ({"extra_hosts": {"outside": "192.0.2.1"}}, True),
+        ({"extra_hosts": ["elsewhere:198.51.100.7"]}, False),
+        ({"network_mode": "host"}, True),
     ],
 )
-def test_references_to_host_ports(service: dict, ports: set[int]) -> None:
-    """A host name without a port counts for every published port."""
-    assert find_used_host_ports({"services": {"a": service, "b": PUBLISHER}}, ["192.0.2.1"]).keys() == ports
+def test_a_service_that_names_the_host_needs_host_ports(service: dict, *, rejected: bool) -> None:
+    """The hint lists the published ports, from which the user chooses."""
+    problems = list(require_host_ports({"services": {"a": service, "b": PUBLISHER}}, ["192.0.2.1"]))
+    assert ["7001, 7002, 7003" in problem.hint for problem in problems] == [True] * rejected
 
 
 @pytest.mark.parametrize("section", ["secrets", "configs"])
@@ -50,7 +50,8 @@ def test_a_reference_in_a_secret_or_config(tmp_path: Path, monkeypatch: pytest.M
     (tmp_path / (source or "unused")).write_text(url)
     value = {"file": str(tmp_path / source)} if source else {"environment": "DB_URL"}
     model = {"services": {"a": {section: [{"source": "url"}]}, "b": PUBLISHER}, section: {"url": value}}
-    assert find_used_host_ports(model, ["192.0.2.1"]) == {7002: "a refers to 192.0.2.1:7002"}
+    (problem,) = require_host_ports(model, ["192.0.2.1"])
+    assert problem.message.startswith("a names the host as 192.0.2.1,")
 
 
 @pytest.mark.parametrize(
@@ -69,10 +70,11 @@ def test_a_private_host_name_must_not_exist_in_an_external_network(name: str, al
 
 def test_a_reference_in_a_mounted_file(tmp_path: Path) -> None:
     """Settings count, and documentation does not."""
-    (tmp_path / "sentinel.conf").write_text("sentinel monitor main host.docker.internal 7002 2\n")
+    model = {"services": {"a": {"volumes": [{"type": "bind", "source": str(tmp_path)}]}, "b": PUBLISHER}}
     (tmp_path / "README.md").write_text("Connect to host.docker.internal:7001.\n")
-    service = {"volumes": [{"type": "bind", "source": str(tmp_path)}]}
-    assert find_used_host_ports({"services": {"a": service, "b": PUBLISHER}}, []).keys() == {7002}
+    assert not list(require_host_ports(model, []))
+    (tmp_path / "sentinel.conf").write_text("sentinel monitor main host.docker.internal 7002 2\n")
+    assert list(require_host_ports(model, []))
 
 
 @pytest.mark.parametrize(

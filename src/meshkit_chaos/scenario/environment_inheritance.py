@@ -29,7 +29,7 @@ _NAMED_LISTS: Final = ("clients", "dependencies")
 _CHECK_TYPES: Final = frozenset({"http", "tcp", "command"})
 _EXCLUDED_BY: Final[dict[tuple[str, str], Iterable[str]]] = {
     **{(section, check): _CHECK_TYPES for section in ("ready", "drain") for check in _CHECK_TYPES},
-    ("compose", "project"): ("files", "profiles", "env_files", "variables", "shared"),
+    ("compose", "project"): ("files", "profiles", "env_files", "variables", "shared", "host_ports"),
     ("compose", "files"): ("project",),
 }
 """For a section and one of its keys, the inherited keys that cannot be combined with that key."""

@@ -22,7 +22,7 @@ from meshkit_chaos.environments.kinds.compose.engine_socket_users import (
 )
 from meshkit_chaos.environments.kinds.compose.fault_requirements import list_network_faults, uses_action
 from meshkit_chaos.environments.kinds.compose.host_addresses import find_host_addresses
-from meshkit_chaos.environments.kinds.compose.host_port_references import find_used_host_ports, published_ports
+from meshkit_chaos.environments.kinds.compose.host_port_references import published_ports, require_host_ports
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_of, specs_by_service
 from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
     describe_outside_references,
@@ -85,8 +85,8 @@ async def survey_project(
     isolated = isolate_project(model, project_name_of(state), overrides, original=original, kept_ports=published_ports(model))
     running, networks = await list_running_containers(engine), await engine.get("/networks")
 
-    used, published = find_used_host_ports(isolated, await find_host_addresses(engine)), published_ports(model)
-    needed = {port: reason for port, reason in used.items() if port in published}
+    declared, published = compose_settings_of(state.description).host_ports, published_ports(model)
+    needed = {port: f"`compose.host_ports` lists {port}" for port in declared or () if port in published}
     for name, service in services.items():
         if service.get("network_mode") == "host":
             needed |= dict.fromkeys(ports_of(specs[name]).values(), f"{name} uses the host's network")
@@ -112,6 +112,7 @@ async def survey_project(
             for name, volume in volumes.items()
             if volume is None
         ),
+        *(require_host_ports(isolated, await find_host_addresses(engine)) if declared is None else ()),
         *find_host_name_conflicts(isolated, running),
         *find_port_conflicts(needed, running, local=local),
         *find_network_conflicts(isolated, networks),
@@ -123,7 +124,7 @@ async def survey_project(
         *describe_outside_references(isolated),
         *describe_unaddressed_commands(commands, stack_ports),
         *(f"requests to {address} reach the container {one.name}, outside the project" for address, one in outside.items()),
-        *(f"{reason}, which is outside the project" for port, reason in used.items() if port not in needed),
+        *(f"`compose.host_ports` lists {port}, which is outside the project" for port in declared or () if port not in needed),
     ]
     concerns: list[Concern] = [
         *_describe_uncopied(places, shared, running),

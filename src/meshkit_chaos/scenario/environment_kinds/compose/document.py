@@ -67,6 +67,7 @@ def _build_description(text: ComposeText, shared: EnvironmentDescription) -> Env
     settings = build_value(
         ComposeSettings,
         text.compose,
+        host_ports=None if text.compose.host_ports is None else tuple(text.compose.host_ports),
         ports={other.name: other.ports for other in others if isinstance(other.ports, dict)},
         services={other.name: other.service for other in others if other.service},
         fixed_stop_timeout=text.stop_within is not None,
@@ -172,7 +173,7 @@ def _lint_running_project(text: ComposeText, description: EnvironmentDescription
     """Report keys that would create or replace containers in a Compose project that is already running."""
     places: list[tuple[Location, object, tuple[str, ...]]] = [
         (at, text, ("command", "env", "binaries", "membership")),
-        (at.child("compose"), text.compose, ("profiles", "env_files", "variables", "shared")),
+        (at.child("compose"), text.compose, ("profiles", "env_files", "variables", "shared", "host_ports")),
         *((place, own, ("command", "env")) for place, own, _ in members_with_overrides(text, description, at)),
     ]
     for number, client in enumerate(text.clients or ()):

@@ -21,6 +21,7 @@ class ComposeSettings(Struct, frozen=True, kw_only=True):
     ``ports`` holds the port numbers of dependencies and clients, by service and port name. Members' ports are in their own
     descriptions. ``services`` holds the Compose service of each dependency or client that has another name, and for a one-off
     client with a command, the container that runs the command. ``shared`` lists the paths and volumes that a run must not copy.
+    ``host_ports`` lists the ports of the host that services connect to, and is None if the file does not declare them.
     ``fixed_stop_timeout`` is true if the file sets ``stop_within``, which then overrides ``stop_grace_period``.
     ``built_images`` holds the images that were built from a commit, by service. They replace the services' ``build``.
     """
@@ -35,10 +36,11 @@ class ComposeSettings(Struct, frozen=True, kw_only=True):
     ports: dict[str, dict[str, int]] = {}
     services: dict[str, str] = {}
     shared: tuple[str, ...] = ()
+    host_ports: tuple[int, ...] | None = None
     fixed_stop_timeout: bool = False
     built_images: dict[str, str] = {}
 
     def to_recorded_data(self) -> dict[str, Any]:
         """Return the settings as plain data. Newer keys are omitted unless set, so that older runs stay comparable."""
-        newer = {"services", "shared", "fixed_stop_timeout", "built_images"}
-        return {key: value for key, value in to_json_data(self).items() if value or key not in newer}
+        unset = {key for key in ("services", "shared", "fixed_stop_timeout", "built_images") if not getattr(self, key)}
+        return {key: value for key, value in to_json_data(self).items() if value is not None and key not in unset}
