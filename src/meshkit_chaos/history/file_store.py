@@ -15,6 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Protocol, runtime_checkable
 
+from meshkit_chaos.durable_files import sync_folder
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.evidence_file_classification import digest
 
@@ -158,7 +159,7 @@ class FolderStore:
         # Sync last, so that one disk write serves all directories, including those of an interrupted attempt.
         for folder in {name.rpartition("/")[0] for name in files} if added else ():
             try:
-                _fsync_directory(self._folder / folder)
+                sync_folder(self._folder / folder)
             except OSError as error:
                 raise self._io_problem("written", error, folder) from error
         return added
@@ -169,7 +170,7 @@ class FolderStore:
                 self._remove(name)
             else:
                 self._add(name, data, replace=True)
-                _fsync_directory(self._safe_path(name).parent)
+                sync_folder(self._safe_path(name).parent)
 
     def holds(self, name: str, data: bytes) -> bool:
         return try_read(self, name)[1] == data
@@ -227,11 +228,3 @@ def check_file_size(size: int, label: str) -> None:
             f"{label} is larger than {MAX_FILE_BYTES} bytes",
             hint="meshkit-chaos never stores a file this large, so check where the file came from",
         )
-
-
-def _fsync_directory(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

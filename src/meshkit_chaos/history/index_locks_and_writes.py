@@ -110,20 +110,20 @@ def put_invocation(
     ``bundle``: the file name of its evidence archive. ``documents``: the digest and size of each report file, by name. Raises
     HistoryProblem if a run belongs to another invocation.
     """
-    name, runs = invocation.invocation, [run for one in scenarios for run in one.runs]
+    name, runs = invocation.invocation, [run for scenario in scenarios for run in scenario.runs]
     delete_invocation(connection, name)
     _reject_duplicate_runs(connection, [run.run for run in runs])
     rows: _RowsByTable = {
         t.invocations: [invocation_row(invocation, bundle=bundle)],
         t.subjects: [{"invocation": name, "key": key, "value": value} for key, value in invocation.subject.items()],
         t.artifacts: [{"invocation": name, "name": key, "digest": of, "size": size} for key, (of, size) in documents.items()],
-        t.results: [result_row(one, position=position) for position, one in enumerate(scenarios)],
+        t.results: [result_row(scenario, position=position) for position, scenario in enumerate(scenarios)],
     }
     _insert(connection, rows | _detail_rows(name, scenarios))
     numbered = sql.fetch_rows(connection, "SELECT scenario, result FROM results WHERE invocation = :name", name=name)
     result = {row["scenario"]: row["result"] for row in numbered}
     rows = {
-        t.runs: [run_row(run, result=result[one.scenario]) for one in scenarios for run in one.runs],
+        t.runs: [run_row(run, result=result[scenario.scenario]) for scenario in scenarios for run in scenario.runs],
         t.objectives: [row for run in runs for row in objective_rows(run)],
     }
     _insert(connection, rows)
@@ -138,20 +138,25 @@ def _insert(connection: Connection, rows_by_table: _RowsByTable) -> None:
 
 def _detail_rows(invocation: str, scenarios: Sequence[PastScenario]) -> _RowsByTable:
     """Return an invocation's rows for the tables that add details to its results and runs."""
-    with_offset = [run for one in scenarios for run in one.runs if run.moment is not None]
+    with_offset = [run for scenario in scenarios for run in scenario.runs if run.moment is not None]
     return {
-        t.former_names: [{"invocation": invocation, "scenario": one.scenario, "was": one.was} for one in scenarios if one.was],
+        t.former_names: [
+            {"invocation": invocation, "scenario": scenario.scenario, "was": scenario.was}
+            for scenario in scenarios
+            if scenario.was
+        ],
         t.strikes: [
             {"run": run.run, "invocation": invocation, "moment": run.moment, "spread": run.spread} for run in with_offset
         ],
         t.run_details: [
             {"run": run.run, "invocation": invocation, "details": encode(run.details).decode()}
-            for one in scenarios
-            for run in one.runs
+            for scenario in scenarios
+            for run in scenario.runs
             if run.details is not None
         ],
         t.contexts: [
-            {"invocation": invocation, "scenario": one.scenario, "context": encode(one.context).decode()} for one in scenarios
+            {"invocation": invocation, "scenario": scenario.scenario, "context": encode(scenario.context).decode()}
+            for scenario in scenarios
         ],
     }
 

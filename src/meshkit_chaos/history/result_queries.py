@@ -102,7 +102,7 @@ def _select_newest_per_scenario(connection: Connection, names: Sequence[str], qu
     wanted = ", ".join(f"(:{key})" for key in named)
     newest = f"SELECT result FROM results WHERE scenario = wanted.column1 AND {where} {_NEWEST_FIRST} LIMIT 1"
     ids = sql.fetch_column(connection, f"SELECT ({newest}) FROM (VALUES {wanted}) AS wanted", **values, **named)
-    return _select_results(connection, "result IN :ids", ids=[one for one in ids if one is not None])
+    return _select_results(connection, "result IN :ids", ids=[result for result in ids if result is not None])
 
 
 def _select_scenario_rows(connection: Connection, name: str, query: ResultQuery, invocations: list[str] | None) -> list[Row]:
@@ -113,7 +113,7 @@ def _select_scenario_rows(connection: Connection, name: str, query: ResultQuery,
     verdicts: tuple[VerdictName, ...] = query.verdicts or (get_args(VerdictName) if query.environment_class else ())
     limit = "" if query.newest is None else "LIMIT :newest"
     found: list[Row] = []
-    for walk in [structs.replace(query, verdicts=(one,)) for one in dict.fromkeys(verdicts)] or [query]:
+    for walk in [structs.replace(query, verdicts=(verdict,)) for verdict in dict.fromkeys(verdicts)] or [query]:
         where, values = _build_conditions(walk, invocations)
         found += _select_results(connection, f"scenario = :name AND {where} {_NEWEST_FIRST} {limit}", name=name, **values)
     return sorted(found, key=_recency_key, reverse=True)[: query.newest]

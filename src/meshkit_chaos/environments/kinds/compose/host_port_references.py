@@ -55,10 +55,10 @@ def _settings_text(service: ComposeModel) -> str:
 
 def _mounted_texts(model: ComposeModel, service: ComposeModel) -> Iterator[str]:
     """Yield the service's configs, secrets and first small mounted files."""
-    configs = [model[key][one["source"]] for key in ("configs", "secrets") for one in service.get(key) or ()]
+    configs = [model[key][use["source"]] for key in ("configs", "secrets") for use in service.get(key) or ()]
     yield from (config.get("content") or os.environ.get(config.get("environment", ""), "") for config in configs)
     sources = [outside_source(model, mount) for mount in service.get("volumes") or ()] + [
-        one.get("file", "") for one in configs
+        config.get("file", "") for config in configs
     ]
     for source in sources:
         if source.startswith("/") and not is_system_path(source):

@@ -10,16 +10,18 @@ import secrets
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.serialization import NoEncryption, load_pem_private_key, pkcs12
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from meshkit_chaos.scenario.tls_certificate_settings import KeyKind
 
-if TYPE_CHECKING:
-    from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
-    from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
+_PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
-    _PrivateKey = EllipticCurvePrivateKey | RSAPrivateKey
 
 _RSA_BITS: Final = 2048
 
@@ -47,8 +49,6 @@ class Validity:
 
 def new_authority(valid: Validity, kind: KeyKind) -> CertificatePair:
     """Create a self-signed certificate authority with a unique name."""
-    from cryptography import x509  # noqa: PLC0415  # start-up time
-
     key = _new_key(kind)
     name = _common_name(f"meshkit-chaos run authority {secrets.token_hex(4)}")
     builder = _certificate_builder(name, name, key, valid).add_extension(
@@ -65,9 +65,6 @@ def issue_certificate(
     The first of ``names`` is the subject, and each may be a DNS name or an IP address. ``key`` is an existing private key to
     reuse.
     """
-    from cryptography import x509  # noqa: PLC0415  # start-up time
-    from cryptography.x509.oid import ExtendedKeyUsageOID  # noqa: PLC0415  # start-up time
-
     issuer, signer = x509.load_pem_x509_certificate(authority.cert.encode()), _load_private_key(authority.key)
     private_key = _load_private_key(key) if key else _new_key(kind)
     named = list(dict.fromkeys(names))
@@ -85,37 +82,26 @@ def issue_certificate(
 
 def to_pkcs12(pair: CertificatePair) -> bytes:
     """Return the certificate and its private key as a PKCS#12 file without a password."""
-    from cryptography import x509  # noqa: PLC0415  # start-up time
-    from cryptography.hazmat.primitives.serialization import NoEncryption, pkcs12  # noqa: PLC0415  # start-up time
-
     certificate = x509.load_pem_x509_certificate(pair.cert.encode())
     return pkcs12.serialize_key_and_certificates(None, _load_private_key(pair.key), certificate, None, NoEncryption())
 
 
 def _new_key(kind: KeyKind) -> _PrivateKey:
-    from cryptography.hazmat.primitives.asymmetric import ec, rsa  # noqa: PLC0415  # start-up time
-
     return ec.generate_private_key(ec.SECP256R1()) if kind == "ec" else rsa.generate_private_key(65537, _RSA_BITS)
 
 
 def _load_private_key(key: str) -> _PrivateKey:
-    from cryptography.hazmat.primitives.serialization import load_pem_private_key  # noqa: PLC0415  # start-up time
-
     return load_pem_private_key(  # type: ignore[return-value]  # we generated this key
         key.encode(), None, unsafe_skip_rsa_key_validation=True
     )
 
 
 def _common_name(text: str) -> x509.Name:
-    from cryptography import x509  # noqa: PLC0415  # start-up time
-
     return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text[:64])])
 
 
 def _alternative_name(name: str) -> x509.GeneralName:
     """Return a subject alternative name: an IP address if ``name`` parses as one, and a DNS name otherwise."""
-    from cryptography import x509  # noqa: PLC0415  # start-up time
-
     try:
         return x509.IPAddress(ipaddress.ip_address(name))
     except ValueError:
@@ -123,8 +109,6 @@ def _alternative_name(name: str) -> x509.GeneralName:
 
 
 def _key_usage(*, is_ca: bool) -> x509.KeyUsage:
-    from cryptography import x509  # noqa: PLC0415  # start-up time
-
     return x509.KeyUsage(
         digital_signature=True,
         content_commitment=False,
@@ -139,8 +123,6 @@ def _key_usage(*, is_ca: bool) -> x509.KeyUsage:
 
 
 def _certificate_builder(subject: x509.Name, issuer: x509.Name, key: _PrivateKey, valid: Validity) -> x509.CertificateBuilder:
-    from cryptography import x509  # noqa: PLC0415  # start-up time
-
     begins, ends = valid.datetimes
     return (
         x509.CertificateBuilder()
@@ -156,8 +138,6 @@ def _certificate_builder(subject: x509.Name, issuer: x509.Name, key: _PrivateKey
 
 def _sign_certificate(builder: x509.CertificateBuilder, *, signer: _PrivateKey, key: _PrivateKey) -> CertificatePair:
     """Sign a certificate with the key ``signer``, and return it in PEM format with its own private ``key``."""
-    from cryptography.hazmat.primitives import hashes, serialization  # noqa: PLC0415  # start-up time
-
     private = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     return CertificatePair(
         builder.sign(signer, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode(), private.decode()
