@@ -14,7 +14,7 @@ from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, SAMPLES
 
 INVOCATION_LOG: Final = "invocation.jsonl"
 _RUN: Final = r"runs/[a-z0-9][a-z0-9-]{0,63}/[0-9]{3,6}"
-_NAME: Final = re.compile(rf"{re.escape(INVOCATION_LOG)}|{_RUN}/(?:{re.escape(JOURNAL)}|{SAMPLES}/[0-9a-f]{{32}})")
+_EVIDENCE_NAME: Final = re.compile(rf"{re.escape(INVOCATION_LOG)}|{_RUN}/(?:{re.escape(JOURNAL)}|{SAMPLES}/[0-9a-f]{{32}})")
 
 Evidence = Mapping[str, bytes]
 
@@ -24,7 +24,7 @@ def is_evidence(name: str) -> bool:
 
     No other path is ever read from an evidence archive.
     """
-    return _NAME.fullmatch(name) is not None
+    return _EVIDENCE_NAME.fullmatch(name) is not None
 
 
 def is_continuation(earlier: Evidence, later: Evidence) -> bool:

@@ -21,7 +21,7 @@ from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Request, Request
 
 _MAX_RESPONSE_BYTES: Final = 32 * 1024 * 1024
 _CHUNK_BYTES: Final = 65536
-_QUOTED_BYTES: Final = 4096
+_QUOTED_RESPONSE_BYTES: Final = 4096
 """How much of a response becomes the error. It is shortened further only after secrets have been redacted."""
 _DECLINING_STATUSES: Final = frozenset({404, 409, 412, 423})
 """The HTTP statuses with which a working system answers no: Not Found, Conflict, Precondition Failed and Locked."""
@@ -66,7 +66,7 @@ class RequestClient:
             return Reply("unknown", error=str(error) or type(error).__name__)
         if succeeded:
             return self._read_result(request, template, response)
-        text = response[:_QUOTED_BYTES].decode(errors="replace").strip() or "an empty response"
+        text = response[:_QUOTED_RESPONSE_BYTES].decode(errors="replace").strip() or "an empty response"
         denies_claim = request.f == "claim" and (answered if isinstance(check, HttpCheck) else not template.fail)
         if denies_claim or (template.fail and compile_pattern(template.fail).search(response)):
             return Reply("fail", error=text, declined=answered and request.f in ("cas", "acquire", "claim"))

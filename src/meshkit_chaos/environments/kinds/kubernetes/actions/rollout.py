@@ -22,7 +22,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import MemberG
 
 _RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
 _NOTE_PREFIX: Final = "rollout."
-_POLL_INTERVAL_S: Final = 0.1
+_ROLLOUT_POLL_S: Final = 0.1
 
 
 class Rollouts:
@@ -59,7 +59,7 @@ class Rollouts:
         with contextlib.suppress(TimeoutError):  # an old pod can still drop requests while it exits
             async with asyncio.timeout(scope.stop_within.seconds):
                 while any(pod.terminating for pod in await scope.pods.list_workload_pods(group)):  # noqa: ASYNC110  # the pods are polled
-                    await asyncio.sleep(_POLL_INTERVAL_S)
+                    await asyncio.sleep(_ROLLOUT_POLL_S)
         scope.pods.rolling_out.discard(group.label)
 
     async def _wait_for_controller(self, group: MemberGroup) -> None:
@@ -74,7 +74,7 @@ class Rollouts:
                 reached, progressed = reached | states, now()
             if now() - progressed > scope.ready_within.seconds + dig(workload, "spec.minReadySeconds", 0):
                 raise await self._explain_stall(group, workload, pods)
-            await asyncio.sleep(_POLL_INTERVAL_S)
+            await asyncio.sleep(_ROLLOUT_POLL_S)
 
     async def _explain_stall(self, group: MemberGroup, workload: KubeObject, pods: list[MemberPod]) -> FailedStart:
         """Return the cluster's reason: the state of a pod that is not ready, or why no pod can be created."""

@@ -20,7 +20,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiCon
 from meshkit_chaos.errors import EnvironmentProblem
 
 PROTOCOL: Final = "v4.channel.k8s.io"
-_CHUNK_BYTES: Final = 65536
+_FRAME_READ_BYTES: Final = 65536
 
 
 class ChannelSocket:
@@ -57,7 +57,7 @@ class ChannelSocket:
     async def messages(self) -> AsyncIterator[tuple[bytes, bytes]]:
         """Yield the channel and data of each message until the server closes the connection."""
         message = b""
-        while chunk := await self._stream.read(_CHUNK_BYTES):
+        while chunk := await self._stream.read(_FRAME_READ_BYTES):
             self._frames.receive_data(chunk)
             for event in self._frames.events():
                 if isinstance(event, CloseConnection):

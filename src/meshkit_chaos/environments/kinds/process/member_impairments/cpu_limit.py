@@ -21,9 +21,9 @@ from meshkit_chaos.faults import Condition, CpuLimit
 from meshkit_chaos.faults.measurement_names import Figure
 
 _PERIOD_US: Final = 100_000
-_NO_LIMIT: Final[Limits] = {1: {"cpu.cfs_quota_us": "-1"}, 2: {"cpu.max": f"max {_PERIOD_US}"}}
+_NO_CPU_LIMIT: Final[Limits] = {1: {"cpu.cfs_quota_us": "-1"}, 2: {"cpu.max": f"max {_PERIOD_US}"}}
 _NO_SETTINGS: Final[Limits] = {1: {}, 2: {}}
-_LIMIT_RECORD: Final = "since"
+_CPU_LIMIT_RECORD: Final = "since"
 
 
 class CpuLimitHandler:
@@ -47,8 +47,8 @@ class CpuLimitHandler:
         group, accounting = MemberCgroup(member, "cpu"), MemberCgroup(member, "cpuacct")
         share = min((item.share for item in conditions if isinstance(item, CpuLimit)), default=None)
         if share is None:
-            (member.notes / _LIMIT_RECORD).unlink(missing_ok=True)
-            group.leave(_NO_LIMIT)
+            (member.notes / _CPU_LIMIT_RECORD).unlink(missing_ok=True)
+            group.leave(_NO_CPU_LIMIT)
             accounting.leave(_NO_SETTINGS)
             return
         quota = round(share * _PERIOD_US)
@@ -58,7 +58,7 @@ class CpuLimitHandler:
             accounting.enter(self._tree, _NO_SETTINGS)
         if _load_limit_record(member)[0] != quota:
             record = (quota, SystemClock().monotonic_ns(), _cpu_usage_ns(folder, accounting.folder), _throttled_periods(folder))
-            (member.notes / _LIMIT_RECORD).write_text(" ".join(map(str, record)), encoding="ascii")
+            (member.notes / _CPU_LIMIT_RECORD).write_text(" ".join(map(str, record)), encoding="ascii")
 
     async def measure(self, member: MemberContext) -> Mapping[Figure, float] | None:
         """Measure a member's CPU quota, usage and throttling since the quota was set. Returns None if it has no quota."""
@@ -104,7 +104,7 @@ def _throttled_periods(group: Path) -> int:
 def _load_limit_record(member: MemberContext) -> tuple[int, int, int, int]:
     """Return the saved CPU quota, the time it was set, and the usage and throttle count then, or zeros if unsaved."""
     try:
-        quota, began, used, throttled = map(int, (member.notes / _LIMIT_RECORD).read_text(encoding="ascii").split())
+        quota, began, used, throttled = map(int, (member.notes / _CPU_LIMIT_RECORD).read_text(encoding="ascii").split())
     except (OSError, ValueError):
         return 0, 0, 0, 0
     return quota, began, used, throttled

@@ -42,7 +42,7 @@ def damage_file(folder: Path, request: FileDamage, *, spared: Sequence[str] = ()
     candidates = [path for path in matching if files[path].st_nlink == 1]
     generator.shuffle(candidates)
     for path in candidates:
-        if outcome := _damage(folder, path, request, generator):
+        if outcome := _damage_content(folder, path, request, generator):
             return True, outcome
     linked = [path for path in matching if files[path].st_nlink != 1]
     groups = {"no data to damage in": sorted(candidates), "a hard link may lead outside the directory from": linked}
@@ -58,7 +58,7 @@ def _matches(names: Sequence[str], pattern: Sequence[str]) -> bool:
     return fnmatchcase(names[0], pattern[0]) and _matches(names[1:], pattern[1:])
 
 
-def _damage(folder: Path, path: str, request: FileDamage, generator: random.Random) -> str:
+def _damage_content(folder: Path, path: str, request: FileDamage, generator: random.Random) -> str:
     """Damage a file and describe how, or return an empty string if it has no content to damage."""
     with MemberFolder(folder).open_parent(path) as (parent, name):
         if request.damage == "delete":
