@@ -18,6 +18,7 @@ from fake_slack import FakeSlack
 from git_http_server import serve_git
 from threaded_server import serve_in_thread
 
+from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.ci.job_variables import git_variables
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.scratch import scratch_directory
@@ -324,3 +325,14 @@ def test_gate_names_a_run_that_built_the_binaries_of_all_environments(team, monk
         monkeypatch.setenv("BUILD_URL", f"https://ci.test/job/{number}/")
         assert team.ci("run", "--native", *options) == 0
     assert (team.ci("report"), team.ci("gate"), team.result["outputs"]["run"]) == (0, 0, "1")
+
+
+def test_the_results_for_bisect_include_the_last_pass(team):
+    """The job's first pull skips the bundles of other commits, but a search cannot begin without a good one."""
+    assert team.night() == (0, 0)
+    team.slow_down()
+    team.push()
+    team.start_job()
+    assert (team.ci("run"), team.ci("report", "--for-bisect")) == (1, 1), team.log
+    exported = Path("chaos-gate/recent-results").iterdir()
+    assert sorted(read_results(out).verdict.verdict for out in exported) == ["fail", "pass"]

@@ -30,7 +30,7 @@ from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.trusted_job import TrustedJob, import_directories
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError
-from meshkit_chaos.history.operations import export_results
+from meshkit_chaos.history.operations import PullScope, export_results
 from meshkit_chaos.input_files import read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project, default_environment
@@ -48,6 +48,8 @@ def export_recent_results(job: TrustedJob) -> None:
     own = [past for past in recent if past.subject.get("branch", "") == job.context.branch]
     if any(past.verdict != "pass" and past.subject.get("commit") == job.context.commit for past in own):
         folder, names = job.workspace / RECENT_RESULTS, [invocation.invocation for invocation in own]
+        if job.remote:  # so far, the job has only the records of other commits, and the search needs their runs
+            job.download(PullScope(commits=(job.context.commit,), invocations=tuple(names), logs=False))
 
         def export() -> int:
             with job.open_history() as history:

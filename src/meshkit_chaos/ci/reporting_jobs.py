@@ -20,10 +20,7 @@ from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.operations import PullScope, prune_results
-from meshkit_chaos.history.partial_pull import PartialPull
-from meshkit_chaos.history.project_store_opener import open_history, open_project_history
-from meshkit_chaos.history.remote_project_area import open_project_area
-from meshkit_chaos.history.remote_pull import pull
+from meshkit_chaos.history.project_store_opener import open_project_history
 from meshkit_chaos.history.retention_cleanup import RetentionRules
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.operations import send_notifications, watch_nightly_run
@@ -95,9 +92,9 @@ def export_dashboard(job: TrustedJob) -> None:
     """Export the dashboard into ``chaos-dashboard``. It needs every record, but only the bundles that get pages."""
     if job.remote:
         job.download(PullScope(commits=(job.context.commit,)))
-        with open_history(job.history) as history, open_project_area(job.remote, history, register=False) as area:
-            shown = PartialPull(commits=(job.context.commit,), invocations=select_detailed(history.invocations()))
-            pull(history, area, partial=shown)
+        with job.open_history() as history:
+            shown = select_detailed(history.invocations())
+        job.download(PullScope(commits=(job.context.commit,), invocations=shown))
     folder = job.workspace / "chaos-dashboard"
     job.steps.run(["dashboard", "export", folder], partial(_write_dashboard, job, folder))
 

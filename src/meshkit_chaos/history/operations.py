@@ -113,6 +113,8 @@ class PullScope:
     since: Duration | None = None
     passes_since: Duration | None = None
     commits: tuple[str, ...] = ()
+    invocations: tuple[str, ...] = ()
+    """Further invocations whose bundles are pulled, besides those of ``commits``."""
     logs: bool = True
 
 
@@ -127,7 +129,11 @@ def pull_results(history: History, remote: str, scope: PullScope, *, documents: 
     with open_project_area(remote, history, register=False) as area:
         now = history.clock.wall_ns()
         oldest, recent = (now - period.ns if period else 0 for period in (scope.since, scope.passes_since))
-        partial = PartialPull(since=recent, commits=scope.commits) if scope.passes_since or scope.commits else None
+        partial = (
+            PartialPull(since=recent, commits=scope.commits, invocations=scope.invocations)
+            if scope.passes_since or scope.commits
+            else None
+        )
         pulled = pull(history, area, since=oldest, partial=partial, logs=scope.logs, documents=documents)
         return _log_transfer(pulled, f"pulled from {area.where}")
 
