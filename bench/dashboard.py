@@ -2,8 +2,8 @@
 
 ``python bench/dashboard.py [--runs 20000] [--scenarios 250] [--postgres] [--folder DIR]`` writes a synthetic history directly
 into SQLite or a real PostgreSQL (Debian's postgresql). With ``--folder``, the history is kept and reused. The script then
-renders many pages of each kind in this process. ``anew`` is with empty caches, as after a start. ``ingest`` imports one more
-invocation of all scenarios before each page.
+renders many pages of each kind in this process. ``anew`` is with an empty cache, as just after an import. A page that
+shows the gate's decision then waits for it.
 """
 
 from __future__ import annotations
@@ -24,7 +24,6 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
-from repeated_imports import RepeatedImports
 from synthetic_history import TABLES, Rows, SyntheticHistory
 
 TESTS = Path(__file__).parents[1] / "tests"
@@ -32,9 +31,9 @@ sys.path[:0] = [str(TESTS / room) for room in ("history",)]
 
 from postgres_server import run_postgres  # noqa: E402  # the tests' folders come first
 
-from meshkit_chaos.clock import ManualClock, SystemClock  # noqa: E402  # as above
-from meshkit_chaos.dashboard.cache.background_gate_evaluation import BackgroundGate  # noqa: E402  # as above
-from meshkit_chaos.dashboard.cache.query_cache import CachedReader  # noqa: E402  # as above
+from meshkit_chaos.clock import ManualClock  # noqa: E402  # as above
+from meshkit_chaos.dashboard.cache import CachedReader  # noqa: E402  # as above
+from meshkit_chaos.dashboard.data_source_assembly import LiveSources  # noqa: E402  # as above
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources  # noqa: E402  # as above
 from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: E402  # as above
 from meshkit_chaos.dashboard.page_router import Site  # noqa: E402  # as above
@@ -43,8 +42,8 @@ from meshkit_chaos.dashboard.server.startup import GC_THRESHOLDS  # noqa: E402  
 from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import preload_msgspec_types  # noqa: E402  # as above
 from meshkit_chaos.dashboard.shared import page_url_paths  # noqa: E402  # as above
 from meshkit_chaos.gate.policy_loader import load_policy  # noqa: E402  # as above
-from meshkit_chaos.history.changed_invocation_tracking import changed_since  # noqa: E402  # as above
 from meshkit_chaos.history.database import Database, open_postgres, open_sqlite  # noqa: E402  # as above
+from meshkit_chaos.history.index_version import index_version  # noqa: E402  # as above
 from meshkit_chaos.history.result_overview_queries import DatabaseOverview  # noqa: E402  # as above
 from meshkit_chaos.json_codec import encode  # noqa: E402  # as above
 
@@ -140,15 +139,11 @@ def _together(nights: Iterable[Rows]) -> Iterator[tuple[str, list[tuple[Any, ...
         yield table, [row for one in held for row in one[table]]
 
 
-def build_data_sources(database: Database, many: SyntheticHistory, *, remember: bool = True) -> DataSources:
-    clock = ManualClock(wall_ns=many.now)
+def load_sources(database: Database, many: SyntheticHistory) -> DataSources:
     policy = load_policy(POLICY, path="chaos-gate.yaml").value
-    assert policy is not None
     settings = DashboardSettings(project="mesh", policy=policy, compare="https://forge.example/c/{last}...{first}", served=True)
-    plain = DatabaseOverview(database)
-    reader = CachedReader(plain, database.state, partial(changed_since, database)) if remember else plain
-    gate = BackgroundGate(database.state, SystemClock())
-    return DataSources(reader=reader, settings=settings, clock=clock, gate=gate, daily_totals=plain.daily_totals)
+    plain, clock = DatabaseOverview(database), ManualClock(wall_ns=many.now)
+    return DataSources(reader=CachedReader(plain), settings=settings, clock=clock, daily_totals=plain.daily_totals)
 
 
 Made = Callable[[], bytes | None]
@@ -157,7 +152,7 @@ Made = Callable[[], bytes | None]
 def requests_by_kind(sources: DataSources, many: SyntheticHistory, *, count: int) -> dict[str, list[Made]]:
     """Return the pages to request for each kind of page."""
     site, feeds = Site(sources), StatusFeeds(sources)
-    api, chance = Api(sources.reader, feeds, sources.evidence), random.Random(7)
+    api, chance = Api(sources), random.Random(7)
     scenarios = chance.sample(many.names, min(count, len(many.names)))
     nights = [chance.randrange(many.nights) for _ in range(count)]
     invocations = [f"01J{night:019d}{chance.randrange(3):04d}" for night in nights]
@@ -203,73 +198,22 @@ def _bytes(text: str | None) -> bytes | None:
 
 
 def print_page_times(database: Database, many: SyntheticHistory, *, count: int) -> None:
-    first = print_cold_times(build_data_sources(database, many, remember=False), many)
-    after = time_after_imports(build_data_sources(database, many), database, many, count=count)
-    names = " ".join(f"{one:>8}" for one in ("cpu p95", "p50 ms", "p95 ms", "max ms"))
-    print(f"{'page':<30} {'anew ms':>8} {'ingest cpu p95':>14} {'p50 ms':>8} {'p95 ms':>8} {names} {'kB':>7}  gzip kB")
-    sources = build_data_sources(database, many)
-    began = time.perf_counter()
-    while not sources.decision_snapshot().current:  # it waits by itself
-        pass
-    print(f"the gate decided in {time.perf_counter() - began:.1f} s, beside the pages")
-    for kind, several in requests_by_kind(sources, many, count=count).items():
-        several[0]()  # templates are read once
-        took, used, sizes, packed = [], [], [], []
-        for number, make in enumerate(several):
-            began, began_cpu = time.perf_counter(), time.thread_time()
-            with sources.gate.traffic.page():
-                body = make()
-            took.append((time.perf_counter() - began) * 1000)
-            used.append((time.thread_time() - began_cpu) * 1000)
-            sizes.append(len(body or b""))
-            if number < 3:
-                packed.append(len(gzip.compress(body or b"", 6)))
-        p95, cpu = percentile_95(took), percentile_95(used)
-        told = f"{first[kind]:.1f}" if kind in first else "-"
-        print(
-            f"{kind:<30} {told:>8} {after[kind]} {cpu:8.1f} {statistics.median(took):8.1f} {p95:8.1f} {max(took):8.1f} "
-            f"{max(sizes) / 1000:7.1f} {max(packed) / 1000:8.1f}"
-        )
+    live = LiveSources(partial(load_sources, database, many), partial(index_version, database))
+    print(f"{'page':<30} {'anew cpu ms':>12} {'cpu p50':>8} {'cpu p95':>8} {'kB':>7} {'gzip kB':>8}")
+    for kind, requests in requests_by_kind(live.current(), many, count=count).items():
+        first, _ = cpu_ms(requests_by_kind(load_sources(database, many), many, count=2)[kind][0])
+        requests[0]()
+        measured = [cpu_ms(lambda request=request: live.current() and request()) for request in requests]
+        times, largest = sorted(took for took, _ in measured), max((body for _, body in measured), key=len)
+        p95 = times[min(len(times) - 1, round(0.95 * len(times)))]
+        sizes = f"{len(largest) / 1000:7.1f} {len(gzip.compress(largest, 6)) / 1000:8.1f}"
+        print(f"{kind:<30} {first:12.1f} {statistics.median(times):8.1f} {p95:8.1f} {sizes}")
 
 
-def percentile_95(times: list[float]) -> float:
-    return sorted(times)[min(len(times) - 1, round(0.95 * len(times)))]
-
-
-def time_after_imports(sources: DataSources, database: Database, many: SyntheticHistory, *, count: int) -> dict[str, str]:
-    """Return the ms per page after one more import each (CPU p95, wall p50 and p95), while the gate is evaluated."""
-    took: dict[str, list[float]] = {}
-    used: dict[str, list[float]] = {}
-    for kind, several in requests_by_kind(sources, many, count=count).items():
-        ingests = RepeatedImports(database)
-        several[0]()
-        for make in several:
-            ingests.import_one()
-            began, began_cpu = time.perf_counter(), time.thread_time()
-            with sources.gate.traffic.page():
-                make()
-            took.setdefault(kind, []).append((time.perf_counter() - began) * 1000)
-            used.setdefault(kind, []).append((time.thread_time() - began_cpu) * 1000)
-        ingests.undo()
-    while not sources.decision_snapshot().current:  # else it would go on deciding beside what is measured next
-        pass
-    return {
-        kind: f"{percentile_95(used[kind]):14.1f} {statistics.median(took[kind]):8.1f} {percentile_95(took[kind]):8.1f}"
-        for kind in took
-    }
-
-
-def print_cold_times(sources: DataSources, many: SyntheticHistory) -> dict[str, float]:
-    """Print the ms for the first page of each kind, except pages that wait for the gate."""
-    first = {}
-    for kind, several in requests_by_kind(sources, many, count=2).items():
-        if kind not in (page_url_paths.GATE, "/metrics"):
-            began = time.perf_counter()
-            several[-1]()
-            first[kind] = (time.perf_counter() - began) * 1000
-    while not sources.decision_snapshot().current:  # else it would go on deciding beside what is measured next
-        pass
-    return first
+def cpu_ms(request: Made) -> tuple[float, bytes]:
+    began = time.thread_time()
+    body = request()
+    return (time.thread_time() - began) * 1000, body or b""
 
 
 if __name__ == "__main__":

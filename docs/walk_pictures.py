@@ -14,7 +14,7 @@ from pathlib import Path
 PICTURES = Path(__file__).parent / "pictures"
 MOST_BYTES = 150_000
 SHOTS = {
-    "readiness": ("index.html", 1000, 800),
+    "readiness": ("index.html", 1280, 700),
     "grid": ("grid.html", 1280, 540),
     "step": ("scenario/leader-killed.html", 1000, 800),
 }

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from history_builder import JOURNAL, START, TWO_SCENARIOS, evidence_of, make_var
 from log_builder import write_results_with_logs
 
 from meshkit_chaos.clock import ManualClock, SystemClock
+from meshkit_chaos.dashboard.data_source_assembly import LiveSources
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download
@@ -70,11 +71,11 @@ class BrowserTestSite:
     runs: Path
 
     def site(self, *, served: bool) -> Site:
+        return Site(self.shown(served=served))
+
+    def shown(self, *, served: bool) -> DataSources:
         settings = msgspec.structs.replace(self.sources.settings, served=served)
-        shown: dict[str, Any] = {"in_progress": self.underway} if served else {}
-        names = ("reader", "clock", "evidence", "logs", "download", "gate_files", "deliveries")
-        parts = {name: getattr(self.sources, name) for name in names}
-        return Site(DataSources(settings=settings, **parts, **shown))
+        return replace(self.sources, settings=settings, in_progress=self.underway if served else None)
 
     def underway(self) -> tuple[RunInProgress, ...]:
         return self.watch().poll().runs
@@ -89,18 +90,9 @@ class BrowserTestSite:
 
     def served(self) -> Any:
         """Return the server components for this site."""
-        from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: PLC0415  # as above
-        from meshkit_chaos.dashboard.server.app import ServerComponents  # noqa: PLC0415  # as above
-        from meshkit_chaos.dashboard.server.json_api_endpoints import Api  # noqa: PLC0415  # needs the packages that dashboard_server checks for
+        from meshkit_chaos.dashboard.server.app import ServerComponents  # noqa: PLC0415  # needs the dashboard extra
 
-        feeds = StatusFeeds(self.sources)
-        return ServerComponents(
-            site=self.site(served=True),
-            feeds=feeds,
-            api=Api(self.sources.reader, feeds, self.sources.evidence),
-            download=self.sources.download,
-            watch=self.watch,
-        )
+        return ServerComponents(sources=LiveSources(lambda: self.shown(served=True), tuple), watch=self.watch)
 
 
 @contextmanager

@@ -97,7 +97,7 @@ def test_whole_history_keeps_an_old_failure(location: str, tmp_path: Path) -> No
     ]
     page = (export_index(location, results, tmp_path / "site") / "scenario/leader-killed.html").read_text(encoding="utf-8")
     sentence, *charts = page.partition('id="whole-history"')[2].partition("<h2>Results")[0].split("<figure")
-    assert "fails 1 in 131," in sentence
+    assert "fails 1 in 131 runs," in sentence
     assert "1 run neither passed nor failed" in sentence
     assert len(charts) == 2
     for chart in charts:

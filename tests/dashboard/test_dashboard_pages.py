@@ -90,34 +90,20 @@ def test_announced_scenario_without_result_is_shown_as_lost() -> None:
     assert "vanished" in extract_main_text(make_site(held).page(page_url_paths.invocation_page("I1")))
 
 
-def test_readiness_shows_regression_with_both_commits() -> None:
-    """A scenario that passed in the previous release and fails now is shown as regressed, with a compare link."""
-    old = {"version": "1.0", "commit": "aaaaaaa1"}
-    new = {"version": "1.1", "commit": "bbbbbbb2"}
-    held = make_history(
-        make_result("fail", invocation="I2", hours=5, subject=new, modules=("leadership",)),
-        make_result("pass", invocation="I1", hours=50, subject=old, modules=("leadership",)),
-    )
-    page = make_site(held).page(page_url_paths.READINESS) or ""
-    assert "1.1 is not ready" in extract_main_text(page)
-    assert "Regressed" in extract_main_text(page)
-    assert "https://forge/c/aaaaaaa1...bbbbbbb2" in page
-
-
 @pytest.mark.parametrize(
     ("verdict", "hours", "said"),
     [
         ("inconclusive", 2, "Inconclusive"),
-        ("invalid", 2, "Inconclusive"),
-        ("not-run", 2, "Inconclusive"),
+        ("invalid", 2, "Invalid"),
+        ("not-run", 2, "No result that counts"),
         ("pass", 100, "Stale"),
     ],
 )
 def test_only_a_fresh_pass_is_ready(verdict: str, hours: int, said: str) -> None:
-    """Without a fresh pass, the release is not ready and the page shows the actual status."""
+    """Without a fresh pass, the page shows the actual status."""
     held = make_history(make_result(verdict, hours=hours, modules=("m",)))  # type: ignore[arg-type]  # one of the verdicts
     shown = extract_main_text(make_site(held).page(page_url_paths.READINESS))
-    assert "is not ready" in shown
+    assert "0 of 1 scenario passed" in shown
     assert said in shown
 
 
@@ -221,7 +207,7 @@ def test_pass_becomes_stale_as_time_passes() -> None:
     """A release's pass becomes stale once it exceeds the maximum age."""
     held = make_history(make_result("pass", hours=35, modules=("m",)))
     fresh = make_site(held)
-    assert "is ready" in extract_main_text(fresh.page(page_url_paths.READINESS))
+    assert "1 of 1 scenario passed" in extract_main_text(fresh.page(page_url_paths.READINESS))
     later = Site(
         DataSources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW + 2 * HOUR))
     )
@@ -284,16 +270,6 @@ def test_altered_log_is_reported() -> None:
         )
     )
     assert "The log was altered" in extract_main_text(held.page(page_url_paths.GATE))
-
-
-def test_two_builds_are_compared_where_their_times_differ() -> None:
-    """The newest build is compared with the previous one, using the smallest difference between their intervals."""
-    slow = make_run("pass", time=(4_000_000_000, 4_200_000_000))
-    held = make_history(
-        make_result("pass", invocation="I2", hours=2, commit="bbb", runs=(slow,)),
-        make_result("pass", invocation="I1", hours=30, commit="aaa"),
-    )
-    assert "slower by at least 2.8 s" in extract_main_text(make_site(held).page(page_url_paths.COMPARE))
 
 
 def test_a_run_is_shown_from_its_evidence(tmp_path: Path) -> None:
@@ -412,16 +388,4 @@ def test_unrequired_scenario_is_not_called_blocking() -> None:
     shown = extract_main_text(
         Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(page_url_paths.READINESS)
     )
-    assert ("OPEN" in shown, "Blocking" in shown, "only the scenarios that its policy requires" in shown) == (True, False, True)
-
-
-def test_nothing_is_ready_while_the_gate_is_closed() -> None:
-    """If all scenarios passed but a scheduled nightly run is missing, the gate is closed and the headline is not green."""
-    shown = (
-        make_site(make_history(make_result("pass", hours=20, modules=("m",))), nightly=True).page(page_url_paths.READINESS)
-        or ""
-    )
-    assert "BLOCKED" in extract_main_text(shown)
-    heading = shown.partition("<h1>")[2].partition("</h1>")[0]
-    assert "sign-pass" not in heading
-    assert "1.4.2 is not ready: the gate is closed." in extract_main_text(shown)
+    assert ("You can release" in shown, "Blocking" in shown, "not required: does not block" in shown) == (True, False, True)

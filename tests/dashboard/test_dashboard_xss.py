@@ -276,6 +276,6 @@ def test_no_text_of_a_waiver_becomes_markup(turn: int) -> None:
     settings = DashboardSettings(project="mesh", policy=make_policy())
     site = Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files))
     pages = {path: text for path, text in site.every() if "/" not in path}
-    assert "Waived by an override in 1.4.2" in pages["index.html"]
+    assert "Accepted by override" in pages["index.html"]
     for path, text in pages.items():
         assert_page_is_safe(text, path)

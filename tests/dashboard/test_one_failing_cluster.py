@@ -16,7 +16,6 @@ from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.timeline import unknown_ancestry
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 COMMITS = ("900d", "bad", "c0ffee")
@@ -79,10 +78,10 @@ def test_misspelt_cluster_is_named_in_the_remedy() -> None:
 def test_the_pages_name_the_cluster_and_its_last_good_build(clusters: int) -> None:
     """Neither the pages nor the metrics use whichever cluster finished last."""
     reader = make_cluster_history(".xx", clusters=clusters)
-    assert [one.verdict for one in load_latest_results(reader, (), unknown_ancestry)] == ["fail"]
-    assert re.search(
-        r"Fail About.*cluster eu-0: .*ast good 900d .{12}, first bad bad",
-        render_page_text(page_url_paths.scenario_page("leader-killed"), reader),
-    )
-    assert re.search(r"failed in eu-0 on .* 900d \S+ → bad ", render_page_text(page_url_paths.READINESS, reader))
+    sources = DataSources(reader=reader, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW))
+    assert [one.verdict for one in load_latest_results(sources)] == ["fail"]
+    for path in (page_url_paths.scenario_page("leader-killed"), page_url_paths.READINESS):
+        assert re.search(
+            r"Failed .*cluster eu-0: .*First bad commit bad in eu-0 last good 900d", render_page_text(path, reader)
+        )
     assert f"c0ffee eu-{clusters - 1}" in render_page_text(page_url_paths.GRID, reader)

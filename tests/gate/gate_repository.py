@@ -16,6 +16,7 @@ from virtual_runs import scenario_file_text, scenario_text
 
 from meshkit_chaos.cli.dashboard import metrics_command
 from meshkit_chaos.dashboard.data_source_assembly import build_sources
+from meshkit_chaos.dashboard.release_readiness.answers import answer_default_branch
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.history.project_store_opener import open_history
@@ -111,6 +112,7 @@ def dashboard_decision(*more: object) -> Decision | None:
     del shown["file"]
     try:
         with open_history(shown.pop("history"), artifacts=shown.pop("artifacts")) as opened:
-            return build_sources(opened, **shown, compare="", project="mesh").decision()
+            answer = answer_default_branch(build_sources(opened, **shown, compare="", project="mesh"))
+            return answer and answer.decision
     except ChaosError:
         return None

@@ -12,13 +12,10 @@ from msgspec import structs
 from virtual_runs import SCENARIO, scenario_text
 from virtual_runs import scenario_file_text as document
 
-from meshkit_chaos.dashboard.data_source_assembly import build_sources
-from meshkit_chaos.dashboard.release_readiness.page import load_readiness
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.stored_records import Records
 from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
-from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 POLICY_TEMPLATE = "version: 1\nmatch: commit\nrequirements:\n  - {id: all, scenarios: [%s]}\n"
@@ -124,21 +121,3 @@ def test_required_scenarios_are_read_from_git(tmp_path: Path, monkeypatch: pytes
     Path("lab/more.yaml").write_text(scenario_file_text("c"), encoding="utf-8")
     commit_all("c moved")
     assert "c has no valid result for this build" in run_gate_check("--policy-ref", "main", subject="m2").out
-
-
-def test_dashboard_ignores_a_retired_scenario(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
-    """A scenario that failed and was then removed from the file no longer blocks main on the dashboard."""
-    init_repository(tmp_path, monkeypatch)
-    slow = scenario_text(head=SCENARIO.replace("leader-killed", "old"), objectives="[{converge: one-leader, within: 500ms}]")
-    run_on_branch("m0", "main", document(scenario_text(), slow), code=1)
-    assert readiness_headline() == golden
-    run_on_branch("m1", "main", document(scenario_text()))
-    assert readiness_headline() == golden
-
-
-def readiness_headline() -> str:
-    with open_history() as opened:
-        made = load_readiness(
-            build_sources(opened, policy=None, overrides=None, log=None, compare="", project="mesh"), by="branch"
-        )
-    return made.sentence.partition(" The results are simulated")[0]

@@ -55,8 +55,8 @@ def list_occasions(*results):
 
 def is_ready():
     site = f"results/{len(list(Path('results').iterdir()))}"
-    assert command("dashboard", "export", site).code == 0
-    return "✓ ready" in Path(site, "badge/release.svg").read_text()
+    assert command("dashboard", "export", site, "--policy=chaos-gate.yaml").code == 0
+    return "✓ open" in Path(site, "badge/release.svg").read_text()
 
 
 def start_slow_project(folder, monkeypatch, limit=LAX):
@@ -152,8 +152,7 @@ def test_an_uncommitted_fix_makes_no_release_ready_and_resolves_no_failure(tmp_p
     commit_and_push()
     assert list_occasions(failure, experiment, imported_run()) == [], "a resolved failure is no news"
     assert gate_decision()["open"]
-    if edit == "a faster system":
-        assert is_ready()
+    assert is_ready()
 
 
 @pytest.mark.nightly

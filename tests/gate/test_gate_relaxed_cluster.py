@@ -61,7 +61,7 @@ def test_compare_shows_the_cluster_that_failed(tmp_path: Path, monkeypatch: pyte
         file = write_scenario_files(Path("docs"), text)
         command("run", "--file", file, "--out", cluster, "--subject", "commit=c1", "--subject", f"cluster={cluster}")
         command("history", "import", cluster)
-    assert "pass became fail" in command("history", "compare", "cluster=us", "commit=c1").out
+    assert "pass → fail" in command("history", "compare", "cluster=us", "commit=c1").out
 
 
 @pytest.mark.slow

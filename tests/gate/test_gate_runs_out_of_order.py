@@ -52,22 +52,21 @@ def test_the_gate_names_the_first_bad_and_last_good_commit(tmp_path, monkeypatch
     (item,) = gate_decision()["items"]
     assert [item[key]["subject"]["commit"] for key in ("last_good", "first_bad")] == [commits[good], commits[bad]]
     readiness, scenario = export_pages()
-    assert all(word in readiness for word in ("main is not ready", "BLOCKED", "Regressed: failed"))
-    assert re.search(f"{commits[good][:7]} .{{,20}} → {commits[bad][:7]}", readiness)
-    assert re.search(f"last good {commits[good][:7]} .{{,20}} first bad {commits[bad][:7]}", scenario)
+    assert "Do not release" in readiness
+    assert all(f"First bad commit {commits[bad][:7]} last good {commits[good][:7]}" in page for page in (readiness, scenario))
 
 
 @pytest.mark.parametrize("late_run", ["an older commit", "uncommitted changes"])
 def test_a_side_run_that_fails_is_no_regression(tmp_path, monkeypatch, late_run):
-    """Both pages mention the run."""
+    """The scenario's page mentions the run."""
     record(tmp_path, monkeypatch, "x.", (1, 0) if late_run == "an older commit" else (1,))
     if late_run == "uncommitted changes":
         Path("mesh.yaml").write_text(MESH % SLOW)
         imported_run()
     readiness, scenario = export_pages()
-    assert ("Regressed: failed" in readiness, "first bad" in scenario) == (False, False)
+    assert "last good" not in readiness + scenario
     assert ("fails 1 in 2" in scenario) == (late_run == "an older commit")
-    assert all(re.search(f"a newer run (of|with) {late_run}", page) for page in (readiness, scenario))
+    assert re.search(f"a newer run (of|with) {late_run}", scenario)
 
 
 @pytest.mark.parametrize(
@@ -100,8 +99,8 @@ def test_the_compare_page_shows_the_two_newest_commits(tmp_path, monkeypatch, hi
         Path("mesh.yaml").write_text(MESH % SPEEDS[uncommitted])
         imported_run()
     export_pages()
-    changes = re.findall(r"\w+ became \w+", Path("results/site/compare.html").read_text())
-    assert set(changes) == {"pass became fail" if history == ".x" else "fail became pass"}
+    changes = re.findall(r"(?:pass|fail) → (?:pass|fail)", Path("results/site/compare.html").read_text())
+    assert set(changes) == {"pass → fail" if history == ".x" else "fail → pass"}
 
 
 @pytest.mark.parametrize(("history", "shown"), [(".x", "fail"), ("x.", "inconclusive")])
@@ -111,7 +110,7 @@ def test_an_interrupted_rerun_does_not_hide_a_failure(tmp_path, monkeypatch, his
     command("run", "--out=results/rerun", f"--subject=commit={new}", "--subject=branch=main")
     crash_results(Path("results/rerun"), before="effect.observed")
     assert command("history", "import", "results/rerun").code == 0
-    assert f"became {shown}" in command("history", "compare", f"commit={old}", f"commit={new}").out
+    assert f"→ {shown}" in command("history", "compare", f"commit={old}", f"commit={new}").out
     assert ("a newer run of this commit has no verdict" in export_pages()[1]) == (shown == "fail")
     assert re.findall("fail|inconclusive", Path("results/site/badge/scenario/a.svg").read_text())[0] == shown
 

@@ -29,7 +29,6 @@ from sqlalchemy import select
 import meshkit_chaos.history
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.changed_invocation_tracking import changed_since
 from meshkit_chaos.history.data_model import PastScenario, RunContext
 from meshkit_chaos.history.database import SCHEMA_VERSION, Database, open_postgres, open_sqlite
 from meshkit_chaos.history.index_tables import metadata, rates
@@ -54,7 +53,6 @@ def test_migrations_match_the_table_definitions(tmp_path: Path, *, migrated: boo
     assert schema_differences(database) == []
     with database.reading() as connection:
         assert connection.exec_driver_sql("SELECT version_num FROM alembic_version").scalars().all() == [SCHEMA_VERSION]
-    assert changed_since(database, None).moment.form, "the database notes changes itself"
     database.close()
     config = Config()
     config.set_main_option("script_location", str(Path(str(meshkit_chaos.history.__file__)).with_name("migrations")))

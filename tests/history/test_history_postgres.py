@@ -30,10 +30,10 @@ from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history.bundle_evaluation import evaluate_evidence
-from meshkit_chaos.history.changed_invocation_tracking import changed_since
 from meshkit_chaos.history.data_model import ResultQuery
 from meshkit_chaos.history.database import open_postgres
 from meshkit_chaos.history.index_reader import load_invocation
+from meshkit_chaos.history.index_version import index_version
 from meshkit_chaos.history.result_import_and_storage import index_record
 from meshkit_chaos.history.run_invalidations import Mark
 from meshkit_chaos.history.storage_url_opener import open_history_at
@@ -62,7 +62,7 @@ def test_migrations_match_the_table_definitions(location: str) -> None:
     """In PostgreSQL too, the migrations produce exactly the defined tables."""
     database = open_postgres(location)
     assert schema_differences(database) == []
-    assert changed_since(database, None).moment.form, "the database notes changes itself"
+    assert index_version(database) != database.state(), "the triggers record the changes"
     database.close()
 
 

@@ -11,8 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
 
-from meshkit_chaos.dashboard.cache.background_gate_evaluation import YieldingReader
-from meshkit_chaos.dashboard.cache.query_cache import CachedReader
+from meshkit_chaos.dashboard.cache import CachedReader
 from meshkit_chaos.history import index_locks_and_writes, result_queries
 from meshkit_chaos.history.data_model import (
     HistoryReader,
@@ -163,7 +162,7 @@ def test_invocations_are_listed_newest_first_within_bounds(tmp_path: Path) -> No
 def test_every_reader_implements_every_method() -> None:
     """Each reader overrides every ``HistoryReader`` method, because an inherited stub would silently return None."""
     methods = {name for name in vars(HistoryReader) if not name.startswith("_")}
-    readers = [IndexReader, MemoryHistory, HistoryAsOf, YieldingReader, CachedReader, RenamingReader]
+    readers = [IndexReader, MemoryHistory, HistoryAsOf, CachedReader, RenamingReader]
     assert {one for one in HistoryReader.__subclasses__() if one is not OverviewReader} <= {*readers, *IndexReader.__mro__}
     for reader in readers:
         assert [name for name in methods if getattr(reader, name) is getattr(HistoryReader, name)] == [], reader

@@ -14,7 +14,7 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import load_latest_results
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.release_readiness.page import load_readiness
+from meshkit_chaos.dashboard.release_readiness.answers import answer_default_branch
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
@@ -98,15 +98,15 @@ def test_every_reader_names_the_same_commits(seed):
         is_ancestor=is_ancestor,
     )[0].message
     facts = {fact.label: fact.value.partition(", ")[2][:7] for fact in message.facts}
-    (status,) = load_readiness(open_dashboard(reader)).blocking
+    (row,) = answer_default_branch(open_dashboard(reader)).rows
     page = page_text(open_dashboard(reader), page_url_paths.scenario_page(SCENARIO))
     (failure,) = find_recorded_failures(
         reader, scenarios=[SCENARIO], environment_class="lab-1", branch=None, list_ancestors=list_ancestors
     )
     answers = {
         "notification": (facts["last good"], facts["first bad"]),
-        "readiness": tuple(one.build[:7] if one else "" for one in (status.last_good, status.first_bad)),
-        "scenario page": re.search(r"ast good (?:unknown|(\w{7})[^,]*), first bad (\w{7})", page).groups(""),
+        "readiness": tuple(one.subject["commit"][:7] if one else "" for one in (row.item.last_good, row.item.first_bad)),
+        "scenario page": re.search(r"First bad commit (\w{7}) (?:or earlier|last good (\w{7}))", page).groups("")[::-1],
         "bisect": (failure.good[:7], failure.bad[:7]),
     }
     assert answers == dict.fromkeys(answers, expected)
@@ -133,7 +133,6 @@ def test_readiness_keeps_a_failure_after_an_empty_commit(files, is_blocked):
     """The page, the badge and the gate agree on whether a pass of the next commit clears a failure."""
     reader = make_history(result_of("pass", 2, hours=1, files=files), result_of("fail", 1, hours=2))
     sources = open_dashboard(reader, make_policy())
-    assert sources.decision().open != is_blocked
-    assert bool(load_readiness(sources).blocking) == is_blocked
-    assert ("main is not ready" in page_text(sources, page_url_paths.READINESS)) == is_blocked
-    assert load_latest_results(reader, reader.invocations(), is_ancestor)[0].failed_on_commit == is_blocked
+    assert answer_default_branch(sources).decision.open != is_blocked
+    assert ("Do not release" in page_text(sources, page_url_paths.READINESS)) == is_blocked
+    assert load_latest_results(sources)[0].failed_on_commit == is_blocked

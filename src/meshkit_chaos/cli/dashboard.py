@@ -80,8 +80,8 @@ def dashboard_command() -> None:
     type=click.IntRange(0),
     default=DEFAULT_PAGES,
     show_default=True,
-    help="Export pages with metric charts for this many recent runs, preferring runs that did not pass. Other runs show only a "
-    "summary.",
+    help="Export pages with metric charts for this many recent runs, preferring runs that did not pass. Other runs show "
+    "their verdict, faults and objectives on the page of their invocation.",
 )
 @click.option(
     "--evidence", "files", is_flag=True, help="Also export the journals, samples and member logs of the exported runs."

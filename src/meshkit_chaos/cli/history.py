@@ -32,14 +32,12 @@ from meshkit_chaos.history.data_model import PastInvocation, PastScenario, Resul
 from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG
 from meshkit_chaos.history.operations import Imported, describe_imports, import_results, reject_import
 from meshkit_chaos.history.project_store_opener import open_history
-from meshkit_chaos.history.result_comparison import compare_results
 from meshkit_chaos.history.result_grouping_by_cluster import build_labels, cluster_of, deciding_result
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.scenario_renames import apply_current_ids, current_ids, query_with_current_ids
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.report.history_text import (
-    comparison_lines,
     invocation_detail_lines,
     invocation_lines,
     mark_line,
@@ -47,6 +45,7 @@ from meshkit_chaos.report.history_text import (
     trend_lines,
 )
 from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.trends.comparison import compare_results, comparison_lines
 
 _MORE_COMMANDS: Final = (
     export_command,
@@ -292,8 +291,9 @@ def _find_results(history: History, selector: str) -> tuple[PastScenario, ...]:
     if "=" not in selector:
         _, scenarios = _load_invocation(history, selector)
         scenarios = apply_current_ids(scenarios, current_ids(history.known()))
-        matching_runs = [(result, run) for result in scenarios for run in result.runs if run.run == selector]
-        return tuple(msgspec.structs.replace(result, runs=(run,), objectives={}) for result, run in matching_runs) or scenarios
+        matching = ((result, run) for result in scenarios for run in result.runs if run.run == selector)
+        alone = (msgspec.structs.replace(result, runs=(run,), verdict=run.verdict, objectives={}) for result, run in matching)
+        return tuple(alone) or scenarios
     subject = with_stored_commit(history, parse_key_values([selector], option="subject"))
     found = _newest_of_commit(history, ResultQuery(subject=subject, newest=1))
     if not found:

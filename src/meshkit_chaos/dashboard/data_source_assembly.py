@@ -1,23 +1,43 @@
-"""Assemble the dashboard's data sources from the history, the gate's files, the outbox and the clock."""
+"""Connects the dashboard to a history and a repository, and notices when either changes."""
 
 from __future__ import annotations
 
+import threading
+from collections.abc import Callable, Hashable
+from contextlib import suppress
 from functools import lru_cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import Final
 
 from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.dashboard.cache import CachedReader
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import serialize_evidence_access
+from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download
+from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher
+from meshkit_chaos.errors import ChaosError
+from meshkit_chaos.gate.audit_log import GateLog
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.release_check_workflow import Gate
-from meshkit_chaos.gate.sources import build_retirement_check
+from meshkit_chaos.gate.stored_decisions import StoredDecisions
+from meshkit_chaos.gate.validity import next_change, next_expiries
 from meshkit_chaos.git import git_output
+from meshkit_chaos.history import announcement_files
+from meshkit_chaos.history.archive_extraction import open_stored_results
+from meshkit_chaos.history.index_version import index_version
+from meshkit_chaos.history.member_log_archives import read_logs
+from meshkit_chaos.history.pull_status import read_pull_status
+from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.result_overview_queries import DatabaseOverview
+from meshkit_chaos.history.scenario_renames import RenamingReader
 from meshkit_chaos.history.timeline import is_same_commit
+from meshkit_chaos.input_files import OVERRIDES
+from meshkit_chaos.notify.outbox import Outbox
 
-if TYPE_CHECKING:
-    from meshkit_chaos.dashboard.data_sources import DataSources
-    from meshkit_chaos.history.result_import_and_storage import History
+MAX_CACHE_AGE_NS: Final = 300 * 10**9
+"""Damage to a stored file changes no fingerprint, but closes the gate."""
 
 
 def build_sources(
@@ -35,39 +55,31 @@ def build_sources(
     served: bool = False,
     files: bool = False,
 ) -> DataSources:
-    """Assemble the data sources from which the dashboard's pages for a history are rendered.
+    """Return the current state of a history and the repository.
 
-    ``runs`` is the directory of runs in progress. ``served`` is set for a live server, and ``files`` if evidence files are
-    stored next to the pages.
+    ``runs`` is the directory of runs in progress. ``files`` is set if evidence files are stored next to the pages.
     """
-    from meshkit_chaos.dashboard.cache.background_gate_evaluation import BackgroundGate, GateDecider  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.cache.query_cache import CachedReader  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import serialize_evidence_access  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.audit_log import GateLog  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.gate.stored_decisions import StoredDecisions  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.archive_extraction import open_stored_results  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.changed_invocation_tracking import changed_since  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.member_log_archives import read_logs  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.result_overview_queries import DatabaseOverview  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.history.scenario_renames import RenamingReader  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
-
-    rules = read_policy(policy, policy_ref) if policy else None
     gate = Gate(policy_ref=policy_ref, overrides=overrides, overrides_ref=overrides_ref, signers=allowed_signers, log=log)
-    gate_log = GateLog(log) if log is not None else None
-    clock = SystemClock()
-    newest_gate = BackgroundGate(history.database.state, clock) if served else GateDecider()
-    overview = DatabaseOverview(history.database)
+    given = {
+        "--policy": policy,
+        "--policy-ref": policy_ref,
+        "--overrides": overrides,
+        "--overrides-ref": overrides_ref,
+        "--allowed-signers": allowed_signers,
+    }
+    clock, overview = SystemClock(), DatabaseOverview(history.database)
     return DataSources(
-        reader=RenamingReader(CachedReader(overview, history.database.state, partial(changed_since, history.database))),
-        settings=DashboardSettings(project=project, policy=rules, compare=compare, served=served, files=files),
+        reader=RenamingReader(CachedReader(overview)),
+        settings=DashboardSettings(
+            project=project,
+            policy=read_policy(policy, policy_ref) if policy else None,
+            compare=compare,
+            served=served,
+            files=files,
+            gate_options=tuple(word for option, value in given.items() if value for word in (option, str(value))),
+        ),
         clock=clock,
         is_ancestor=lru_cache(maxsize=8192)(_is_ancestor),
-        gate=newest_gate,
-        release_gate=BackgroundGate(history.database.state, clock, traffic=newest_gate.traffic) if served else GateDecider(),
         evidence=serialize_evidence_access(lambda invocation: open_stored_results(history.database, history.store, invocation)),
         logs=lambda invocation: read_logs(history.database, history.store, invocation),
         download=partial(load_download, history.database, history.store),
@@ -76,12 +88,60 @@ def build_sources(
         in_progress=(lambda: RunWatcher(runs, clock).poll().runs) if runs is not None else None,
         gate_files=GateFiles(
             overrides=gate.load_overrides_file,
-            log=lambda: gate_log.read() if gate_log is not None else None,
+            log=lambda: GateLog(log).read() if log is not None and log.exists() else None,
             decide=partial(structs.replace(gate, accepts_partial=True).decide, history),
-            is_retired=lambda reader: build_retirement_check(history, reader, rules, policy_ref),
             decisions=StoredDecisions(history.store).newest,
         ),
     )
+
+
+class LiveSources:
+    """A server's data sources, which are replaced with their cache when the fingerprint changes or something falls due."""
+
+    def __init__(self, load: Callable[[], DataSources], fingerprint: Callable[[], Hashable]) -> None:
+        self._load, self._fingerprint = load, fingerprint
+        self._lock = threading.Lock()
+        self._loaded_for: Hashable = None
+        self._valid = range(0)
+        self.last = load()
+        """The sources that were last loaded, for an error page."""
+
+    def current(self) -> DataSources:
+        """Return sources that are at least as new as this call. Raises ChaosError if an input cannot be read."""
+        with self._lock:
+            fingerprint, now = self._fingerprint(), self.last.clock.wall_ns()
+            if fingerprint != self._loaded_for or now not in self._valid:
+                sources = self._load()
+                self._valid = range(now, _find_due_time(sources, now))
+                self.last, self._loaded_for = sources, fingerprint
+            return self.last
+
+
+def fingerprint_inputs(history: History, *files: Path | None) -> Hashable:
+    """Return a value that changes with the history, with any git ref, and with the gate's ``files``."""
+    try:
+        stored: Hashable = history.store.names(announcement_files.FOLDER), repr(read_pull_status(history.store))
+    except ChaosError as error:
+        stored = error.message
+    paths = [path for path in (*files, Path(OVERRIDES)) if path is not None]
+    refs = [git_output(folder, "show-ref", "--head") for folder in sorted({path.absolute().parent for path in paths})]
+    return index_version(history.database), stored, *refs, *map(_stamp_of, paths)
+
+
+def _stamp_of(file: Path) -> Hashable:
+    try:
+        status = file.stat()
+    except OSError as error:
+        return error.errno
+    return status.st_ino, status.st_size, status.st_ctime_ns
+
+
+def _find_due_time(sources: DataSources, now: int) -> int:
+    times, policy = sources.reader.invocation_times()[::-1], sources.settings.policy
+    due = [now + MAX_CACHE_AGE_NS, *next_expiries(times, [sources.max_age().ns], now=now)]
+    with suppress(ChaosError):  # the pages that need the overrides report it
+        due += [next_change(policy, sources.overrides().entries, times, now=now)] if policy else []
+    return min(due)
 
 
 def _is_ancestor(commit: str, other: str) -> bool:

@@ -1,21 +1,19 @@
-"""The data behind the dashboard: the history, policy, gate files, deliveries, evidence and runs in progress.
-
-Queries that several pages need are implemented here, so that all pages agree. This module only reads, and imports no page.
-"""
+"""The data behind the dashboard, with the queries that several pages share. This module only reads, and imports no page."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Final
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.dashboard.cache.background_gate_evaluation import DecisionSnapshot, GateDecider
+from meshkit_chaos.dashboard.builds import Build, Builds
+from meshkit_chaos.dashboard.cache import Cache
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.dirty_environment_warnings import (
     EnvironmentClassState,
@@ -31,67 +29,55 @@ from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog, verify_log
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.gate.override_data_model import Override, Overrides
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.gate.stored_decisions import merge_stored_decisions
-from meshkit_chaos.history.data_model import HistoryReader, OverviewReader, PastInvocation
+from meshkit_chaos.history.data_model import HistoryReader, OverviewReader, PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.in_memory import newest_of_each
 from meshkit_chaos.history.member_log_archives import LogArchive
 from meshkit_chaos.history.overview_table_cells import DailyTotal
 from meshkit_chaos.history.scenario_renames import without_renames
-from meshkit_chaos.history.timeline import AncestryCheck, in_commit_order, unknown_ancestry
+from meshkit_chaos.history.timeline import AncestryCheck, branch_of, unknown_ancestry
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.trends.display_formats import format_minute
-from meshkit_chaos.trends.release_grouping import (
-    find_leading_invocation,
-    find_release_key,
-    make_branch_ranker,
-    select_recent_invocations,
-)
+
+GRID_COLUMNS: Final = 30
+"""The number of invocations on one page of the grid."""
+
+RECENT_INVOCATIONS: Final = 60
+"""The number of newest invocations that overview pages read."""
+
+RECENT_DELIVERIES: Final = 300
+"""The number of newest deliveries that pages other than the Deliveries page read."""
+
+DEFAULT_MAX_AGE: Final = Duration.parse("36h")
+"""The maximum age of a pass, unless the policy sets one."""
 
 _CLUSTER_EXPIRY: Final = Duration.parse("14d")
 """The time without any runs after which a cluster no longer causes warnings."""
-GRID_COLUMNS: Final = 30
-"""The number of invocations on one page of the grid."""
-RECENT_INVOCATIONS: Final = 60
-"""The number of newest invocations that overview pages read."""
-SEARCHED_INVOCATIONS: Final = 500
-"""The number of newest invocations that are searched for invocations on protected branches."""
-RECENT_DELIVERIES: Final = 300
-"""The number of newest deliveries that pages other than the Deliveries page read."""
-DEFAULT_MAX_AGE: Final = Duration.parse("36h")
-"""The maximum age of a pass, unless the policy sets one."""
+
+_BRANCH_EXPIRY: Final = Duration.parse("60d")
+_MIN_SEARCHED, _MAX_SEARCHED = 500, 20_000
+"""Builds are looked for in the invocations of the last 60 days, within these numbers."""
 
 EvidenceOpener = Callable[[str], AbstractContextManager[Results | None]]
 """A context manager factory that yields an invocation's results, or None if they are unavailable."""
 
-LogsLoader = Callable[[str], LogArchive | None]
-"""A function that loads an invocation's member logs, or None if there are none.
-
-Altered logs raise HistoryProblem.
-"""
-
 
 @contextmanager
 def no_evidence(invocation: str) -> Iterator[Results | None]:
-    """Yield None instead of an invocation's stored journals and samples. This is the default when none are available."""
     del invocation
     yield None
-
-
-def no_logs(invocation: str) -> LogArchive | None:
-    """Return None instead of an invocation's member logs. This is the default when no logs are available."""
-    del invocation
-    return None
 
 
 class DashboardSettings(Struct, frozen=True, kw_only=True):
     """The configuration of a dashboard.
 
-    ``project`` is the name of the system under test. ``policy`` provides the schedule and the release requirements. ``compare``
-    is a URL template with ``{last}`` and ``{first}`` for two commits, such as a Git host's comparison page. ``served`` is true
-    if a server handles forms. ``files`` is true if an export includes the evidence next to its pages.
+    ``compare`` is a URL template with ``{last}`` and ``{first}`` for two commits. ``served`` is true if a server handles forms.
+    ``files`` is true if an export includes the evidence. ``gate_options`` make ``gate check`` decide as the dashboard does.
     """
 
     project: str
@@ -99,12 +85,7 @@ class DashboardSettings(Struct, frozen=True, kw_only=True):
     compare: str = ""
     served: bool = False
     files: bool = False
-
-
-def no_deliveries(count: int) -> tuple[Delivery, ...]:
-    """Return no deliveries. This is the default when there is no notification outbox."""
-    del count
-    return ()
+    gate_options: tuple[str, ...] = ()
 
 
 def _decide_without_git(reader: HistoryReader, policy: Policy, subject: Subject, now: int, overrides: Overrides) -> Decision:
@@ -113,43 +94,39 @@ def _decide_without_git(reader: HistoryReader, policy: Policy, subject: Subject,
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateFiles:
-    """Callbacks that load the release gate's inputs and records, called again for each dashboard page.
+    """Access to the gate. ``decide`` makes the same decision as ``gate check``.
 
-    ``overrides`` loads the overrides, and ``log`` loads the bytes of the gate's audit log, or None if there is no log.
-    ``decide`` makes the same decision as ``gate check``. ``is_retired`` makes a check of whether a branch no longer has a
-    scenario. ``decisions`` loads the decisions stored in the history, oldest first.
+    ``log`` loads the bytes of the audit log, or None if there is none. ``decisions`` loads the decisions that are stored in the
+    history, oldest first.
     """
 
     overrides: Callable[[], Overrides] = Overrides
     log: Callable[[], bytes | None] = lambda: None
     decide: Callable[[HistoryReader, Policy, Subject, int, Overrides], Decision] = _decide_without_git
-    is_retired: Callable[[HistoryReader], Callable[[str, str], bool]] = lambda _reader: lambda _scenario, _branch: False
     decisions: Callable[[], tuple[Decision, ...]] = tuple
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataSources:
-    """The data sources from which dashboard pages are built, with the queries that several pages share.
+    """One state of the history, the repository and the gate's answers.
 
-    ``in_progress`` returns the runs in progress, or is None if they are not followed. ``deliveries`` returns the newest
-    deliveries, up to a count. ``gate`` provides the gate's decision on the newest build, and ``release_gate`` the one on the
-    newest release if that is another build. ``is_ancestor`` provides the order of commits. ``download`` loads a
-    file by its path below ``evidence/``, and ``daily_totals`` adds up the runs of some scenarios on a branch.
+    ``logs`` loads an invocation's member logs, and ``download`` a file by its path below ``evidence/``. ``daily_totals`` adds
+    up the runs of some scenarios on a branch. ``in_progress`` is None if runs are not followed. ``deliveries`` returns the
+    newest deliveries, up to a count.
     """
 
     reader: OverviewReader
     settings: DashboardSettings
     clock: Clock
     evidence: EvidenceOpener = no_evidence
-    logs: LogsLoader = no_logs
+    logs: Callable[[str], LogArchive | None] = lambda _invocation: None
     download: Callable[[str], Download | None] = lambda _path: None
     daily_totals: Callable[[Sequence[str], str], Sequence[DailyTotal]] = lambda _scenarios, _branch: ()
     gate_files: GateFiles = GateFiles()
     in_progress: Callable[[], tuple[RunInProgress, ...]] | None = None
-    deliveries: Callable[[int], tuple[Delivery, ...]] = no_deliveries
-    gate: GateDecider = field(default_factory=GateDecider)
-    release_gate: GateDecider = field(default_factory=GateDecider)
+    deliveries: Callable[[int], tuple[Delivery, ...]] = lambda _count: ()
     is_ancestor: AncestryCheck = unknown_ancestry
+    cache: Cache = field(default_factory=Cache, init=False)
 
     def page(self, template: str, *, page_path: str, title: str, **values: object) -> str:
         """Render a template as an HTML page, adding the project name, the current time and the navigation."""
@@ -162,7 +139,8 @@ class DataSources:
             project=self.settings.project,
             generated_at=generated_at,
             extra_pages=extra_pages,
-            exported=not self.settings.served,
+            served=self.settings.served,
+            has_gate=self.settings.policy is not None,
             **values,
         )
 
@@ -205,13 +183,6 @@ class DataSources:
         now = self.clock.wall_ns() if until is None else until
         return build_night_columns(invocations, nightly=policy.nightly if policy else None, now=now)
 
-    def release_key(self, invocations: Sequence[PastInvocation]) -> str:
-        """Return the name of the build label that identifies releases, such as ``version``, preferring the policy's choice."""
-        policy = self.settings.policy
-        return find_release_key(
-            invocations, preferred=policy.regression.baseline.releases_by if policy and policy.regression else ""
-        )
-
     def environments(self) -> tuple[EnvironmentClassState, ...]:
         """Return, for each class of test environment, whether the latest runs left it clean, dirty or in an unknown state."""
         recorded = without_renames(self.reader)
@@ -238,56 +209,74 @@ class DataSources:
         log = self.gate_files.log()
         return _verify_cached(log) if log is not None else None
 
-    def decision(self, overrides: Overrides | None = None) -> Decision | None:
-        """Return the gate's decision on the newest build of the protected branch, or None if none is up to date."""
-        snapshot = self.decision_snapshot(overrides)
-        return snapshot.decision if snapshot.current else None
+    def builds(self) -> Builds:
+        """Return the recently tested builds."""
+        return self.cache.get("builds", self._load_builds)
 
-    def decision_snapshot(self, overrides: Overrides | None = None) -> DecisionSnapshot:
-        """Return the gate's latest decision, which may be the previous one while a new decision is being computed."""
-        effective = overrides or self.gate_files.overrides()
-        return self.gate.answer(effective, lambda: self._compute_decision(effective))
+    def results_on(self, branch: str, query: ResultQuery) -> tuple[PastScenario, ...]:
+        """Query the results of one branch, under every label that its recent invocations have."""
+        builds = self.builds()
+        if len(builds.on_branch(branch)) == len(builds.invocations):
+            found: Iterable[PastScenario] = self.reader.results(query)
+        else:
+            labels = sorted({invocation.subject.get("branch", "") for invocation in builds.on_branch(branch)})
+            queries = (
+                structs.replace(query, subject=query.subject | {"branch": label}) if label else query for label in labels
+            )
+            found = (result for narrowed in queries for result in self.reader.results(narrowed))
+        return newest_of_each((result for result in found if branch_of(result) == branch), query.newest)
 
-    def release_decision(self, invocations: Sequence[PastInvocation], of_newest: DecisionSnapshot) -> DecisionSnapshot:
-        """Return the gate's decision on the build of a release, given its invocations and the decision on the newest build.
+    def overrides(self) -> Overrides:
+        return self.cache.get("overrides", self.gate_files.overrides)
 
-        They are different builds if only some commits have a version, for example.
-        """
-        if not invocations or not of_newest.current or self.settings.policy is None:
-            return of_newest
-        leading = find_leading_invocation(self._without_experiments(invocations), make_branch_ranker(self.settings.policy))
-        if of_newest.decision is not None and leading.subject.items() <= of_newest.decision.subject.items():
-            return of_newest
-        overrides, gate = self.gate_files.overrides(), self.release_gate
-        return gate.answer((overrides, leading.invocation), lambda: self._decide(leading, overrides, gate))
-
-    def _without_experiments(self, invocations: Sequence[PastInvocation]) -> Sequence[PastInvocation]:
-        """Remove the invocations that have only results of uncommitted work, unless there are no others."""
-        cells = without_renames(self.reader).cells([one.invocation for one in invocations])
-        experiments = {one.invocation for one in cells} - {one.invocation for one in cells if not one.is_experiment}
-        return [one for one in invocations if one.invocation not in experiments] or invocations
-
-    def _compute_decision(self, overrides: Overrides) -> Decision | None:
-        """Compute the gate's decision on the newest build of the most important branch, or None if there is no build."""
-        newest = without_renames(self.reader).newest(SEARCHED_INVOCATIONS)
-        if self.settings.policy is None or not newest:
+    def decision(self, build: Build) -> Decision | None:
+        """Return the gate's decision on a build, or None without a policy, or if the build lacks what the policy matches by."""
+        policy, subject = self.settings.policy, self.subject_of(build)
+        if policy is None or not subject.known(policy.match):
             return None
-        rank = make_branch_ranker(self.settings.policy)
-        recent = self._without_experiments(select_recent_invocations(newest, newest=RECENT_INVOCATIONS, rank=rank))
-        return self._decide(find_leading_invocation(in_commit_order(recent, self.is_ancestor), rank), overrides, self.gate)
+        return self.cache.get(
+            ("decision", encode(subject)),
+            lambda: self.gate_files.decide(
+                without_renames(self.reader), policy, subject, self.clock.wall_ns(), self.overrides()
+            ),
+        )
 
-    def _decide(self, leading: PastInvocation, overrides: Overrides, gate: GateDecider) -> Decision | None:
-        """Compute the gate's decision on an invocation's build, or None if there is no policy or the build is unidentified."""
-        now, policy, recorded = self.clock.wall_ns(), self.settings.policy, without_renames(self.reader)
-        if policy is None:
-            return None
-        found = recorded.invocation(leading.invocation)
-        runs = [run for one in (found[1] if found else ()) for run in one.runs]
-        members = {member: digest for run in runs for member, digest in run.binaries.items()}
-        subject = Subject(pairs=leading.subject, members=members if policy.match == "digest" else {})
-        if not subject.known(policy.match):
-            return None
-        return self.gate_files.decide(gate.wrap_reader(recorded), policy, subject, now, overrides)
+    def subject_of(self, build: Build) -> Subject:
+        """Return a build as ``gate check`` would be given it."""
+        if self.settings.policy is None or self.settings.policy.match == "commit":
+            return Subject(pairs=build.labels)
+        members = self.cache.get(("digests", build.invocations[0].invocation), lambda: self._load_digests(build))
+        return Subject(pairs=build.labels, members=members)
+
+    def overrides_for(self, build: Build) -> list[Override]:
+        """Return the overrides in the file that name a build, whether or not they are valid."""
+        entries = self.overrides().entries
+        has_digests = any("digest" in override.subject for override in entries)
+        subject = self.subject_of(build) if has_digests else Subject(pairs=build.labels)
+        subject = structs.replace(subject, branches=(build.branch,))
+        return [override for override in entries if subject.matches_labels(override.subject)]
+
+    def overridden(self, invocation: PastInvocation) -> dict[str, tuple[str, ...]]:
+        """Return the scenarios for which the gate now uses overrides on an invocation's build, with the overrides' ids."""
+        build, now = Build(invocations=(invocation,)), self.clock.wall_ns()
+        may_apply = any(override.expires > now for override in self.overrides_for(build))
+        decision = self.decision(build) if may_apply else None
+        return {item.scenario: item.overrides for item in (decision.items if decision else ()) if item.code == "waived"}
+
+    def _load_builds(self) -> Builds:
+        times = self.reader.invocation_times()
+        recent = sum(at > times[0] - _BRANCH_EXPIRY.ns for at in times[:_MAX_SEARCHED])
+        invocations = self.reader.newest(max(recent, _MIN_SEARCHED))
+        return Builds(invocations, self.settings.policy, self.is_ancestor, self._is_experiment)
+
+    def _is_experiment(self, invocation: PastInvocation) -> bool:
+        cells = self.reader.cells([invocation.invocation])
+        return bool(cells) and all(cell.is_experiment for cell in cells)
+
+    def _load_digests(self, build: Build) -> dict[str, str]:
+        found = self.reader.invocation(build.invocations[0].invocation)
+        runs = (run for result in (found[1] if found else ()) for run in result.runs)
+        return {member: digest for run in runs for member, digest in run.binaries.items()}
 
 
 @lru_cache(maxsize=1)

@@ -19,10 +19,14 @@ _Key = TypeVar("_Key")
 
 
 class ExportSelection(Struct, frozen=True, kw_only=True):
-    """The ids of the invocations that get a page, and of the runs that get a page, by invocation."""
+    """The ids of the invocations that get a page, and of the runs that get a page, by invocation.
+
+    ``summarized`` has the invocation of every run that is shown on such an invocation's page.
+    """
 
     invocations: tuple[str, ...]
     runs: dict[str, set[str]]
+    summarized: dict[str, str]
 
 
 def select_detailed(invocations: Sequence[PastInvocation], count: int = DEFAULT_PAGES) -> tuple[str, ...]:
@@ -38,16 +42,18 @@ def select_pages(reader: OverviewReader, max_runs: int = DEFAULT_PAGES) -> Expor
     """Select the invocations and runs of an export. More runs than the default also raise the number of invocations."""
     count = max(max_runs, DEFAULT_PAGES)
     invocations = select_detailed(reader.newest(count * _PASS_AGEING), count)
-    candidates = (
+    candidates = [
         ((result.invocation, run.run), run.verdict)
         for _, results in filter(None, map(reader.invocation, invocations))
         for result in results
         for run in result.runs
-    )
+    ]
     runs: dict[str, set[str]] = {}
     for invocation, run in _prioritize(candidates, max_runs):
         runs.setdefault(invocation, set()).add(run)
-    return ExportSelection(invocations=invocations, runs=runs)
+    return ExportSelection(
+        invocations=invocations, runs=runs, summarized={run: invocation for (invocation, run), _ in candidates}
+    )
 
 
 def _prioritize(verdicts: Iterable[tuple[_Key, str]], count: int) -> tuple[_Key, ...]:

@@ -24,16 +24,17 @@ from meshkit_chaos.dashboard.notification_status.page import (
     render_deliveries_page,
     render_deliveries_subpage,
 )
-from meshkit_chaos.dashboard.release_readiness.page import READINESS_VIEWS, render_readiness_page
+from meshkit_chaos.dashboard.release_readiness.page import render_readiness_page
 from meshkit_chaos.dashboard.results_grid.page import render_all_grid_subpages, render_grid_page, render_grid_subpage
 from meshkit_chaos.dashboard.run.page import render_live_page, render_run_page, render_run_pages
 from meshkit_chaos.dashboard.scenario.page import render_older_results_page, render_scenario_page
-from meshkit_chaos.dashboard.search.page import render_search_page
+from meshkit_chaos.dashboard.search.page import render_search_index, render_search_page
 from meshkit_chaos.dashboard.shared import page_url_paths
 
 PAGES: Final[Mapping[str, Callable[[DataSources, str, Mapping[str, str]], str | None]]] = {
     page_url_paths.READINESS: render_readiness_page,
-    **dict.fromkeys(READINESS_VIEWS, render_readiness_page),
+    page_url_paths.BY_BRANCH: render_readiness_page,
+    page_url_paths.BY_VERSION: render_readiness_page,
     page_url_paths.GRID: render_grid_page,
     page_url_paths.COVERAGE: render_coverage_page,
     page_url_paths.COMPARE: render_compare_page,
@@ -56,7 +57,7 @@ PAGES_BY_FOLDER: Final[Mapping[str, Callable[[DataSources, str, str, Mapping[str
 Each also receives the name.
 """
 NO_PARAMETERS: Final[Mapping[str, str]] = {}
-_OPTIONAL_LINK: Final = re.compile(r' href="(?:\.\./)*((?:run|invocation|older|grid)/[^"#]+)[^"]*"')
+_OPTIONAL_LINK: Final = re.compile(r' href="((?:\.\./)*)((?:run|invocation|older|grid)/[^"#]+)[^"]*"')
 """A link to a page that an export may leave out. Quotes in text are escaped, so only markup can match."""
 _ERROR_TEXTS: Final = {
     400: ("Bad request", "the request is invalid"),
@@ -116,8 +117,14 @@ class Site:
         grids = dict(render_all_grid_subpages(sources, invocations=len(selection.invocations)))
         invocations = [page_url_paths.invocation_page(name) for name in selection.invocations]
         included = {*grids, *invocations, *map(page_url_paths.run_page, chain(*selection.runs.values()))}
+        summaries = {
+            page_url_paths.run_page(run): f"{page_url_paths.invocation_page(invocation)}#{page_url_paths.run_anchor(run)}"
+            for run, invocation in selection.summarized.items()
+        }
         # Rendered before the scenarios are listed, so that they link to none that is imported in the meantime.
-        overviews = list(self._render_paths(sorted(PAGES, key=lambda path: path == page_url_paths.READINESS)))
+        paths = sorted(PAGES.keys() - {page_url_paths.SEARCH}, key=lambda path: (path == page_url_paths.READINESS, path))
+        search = render_search_index(sources, selection.invocations)
+        overviews = [(page_url_paths.SEARCH, search), *self._render_paths(paths)]
         scenarios = dict.fromkeys(name for known in sources.reader.known() for name in (known.scenario, known.was) if name)
         for path, text in chain(
             chain.from_iterable(render_run_pages(sources, *runs) for runs in selection.runs.items()),
@@ -127,13 +134,19 @@ class Site:
             self._render_paths(map(page_url_paths.scenario_page, scenarios)),
             overviews,
         ):
-            yield path, _disable_links(text, included)
+            yield path, _redirect_links(text, included, summaries)
 
     def _render_paths(self, page_paths: Iterable[str]) -> Iterator[tuple[str, str]]:
         """Yield the path and HTML of each of these pages that exists."""
         return ((path, text) for path in page_paths if (text := self.page(path)) is not None)
 
 
-def _disable_links(html: str, included: Container[str]) -> str:
-    """Turn each link to an optional page that is not ``included`` into a disabled link, which keeps its content."""
-    return _OPTIONAL_LINK.sub(lambda link: link[0] if link[1] in included else ' role="link" aria-disabled="true"', html)
+def _redirect_links(html: str, included: Container[str], summaries: Mapping[str, str]) -> str:
+    """Point each link to a page that is not ``included`` at that page's summary, or else disable it."""
+
+    def redirect(link: re.Match[str]) -> str:
+        if link[2] in included:
+            return link[0]
+        return f' href="{link[1]}{summaries[link[2]]}"' if link[2] in summaries else ' role="link" aria-disabled="true"'
+
+    return _OPTIONAL_LINK.sub(redirect, html)

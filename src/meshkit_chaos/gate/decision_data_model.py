@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.policy_data_model import Match, Mode
+from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.project_identity_and_namespaces import NO_PROJECT, Project
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
@@ -78,6 +79,12 @@ class Sighting(Struct, frozen=True, kw_only=True):
     subject: dict[str, str]
 
 
+def sighting_of(result: PastScenario | None) -> Sighting | None:
+    if result is None:
+        return None
+    return Sighting(invocation=result.invocation, at=result.at, verdict=result.verdict, subject=result.subject)
+
+
 class Comparison(Struct, frozen=True, kw_only=True):
     """A comparison of one objective between the build and one earlier release.
 
@@ -111,7 +118,8 @@ class Item(Struct, frozen=True, kw_only=True):
     ``first_bad`` and ``last_good`` refer to the scenario in its environment class, on the branch of the newest result, if it
     passed there. ``remedy``: how to satisfy the check. ``simulated``: the item is based on a simulated environment.
     ``commands``: the commands contained in ``remedy``. ``eased``: the ways in which the build's scenario is less strict than on
-    the protected branch. ``rule``: the number of the gate rule that the item does not meet, or 0.
+    the protected branch. ``rule``: the number of the gate rule that the item does not meet, or 0. ``evidence``: the invocation
+    whose result the sentence describes, which may have tested another build.
     """
 
     requirement: str
@@ -134,6 +142,7 @@ class Item(Struct, frozen=True, kw_only=True):
     eased: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
     rule: int = 0
+    evidence: str = ""
 
     @property
     def blocks(self) -> bool:

@@ -22,6 +22,7 @@ from meshkit_chaos.gate.decision_data_model import (
     Item,
     ItemCode,
     Sighting,
+    sighting_of,
 )
 from meshkit_chaos.gate.decision_notes import note_case, note_decision
 from meshkit_chaos.gate.decision_table import decide_case
@@ -36,7 +37,7 @@ from meshkit_chaos.gate.scenario_selection import in_required_class
 from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.gate.waivers import Waivers, find_waivers, report_use
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.timeline import find_streak
+from meshkit_chaos.history.timeline import find_streak, oldest_streak
 from meshkit_chaos.text_formatting import format_count, format_list
 
 _PHRASES: Final[dict[ItemCode, str]] = {
@@ -111,7 +112,7 @@ def _evaluate_case(case: Case, waivers: Waivers, file: Overrides, *, may_be_stal
     outcome = decide_case(case, waivers, recent, may_be_stale=may_be_stale)
     is_passing = outcome.code in PASSING_CODES
     remedy, commands = ("", ()) if is_passing else advise(case, outcome, waivers, recent, file)
-    first_bad, last_good = (None, None) if is_passing else _find_bounds(case, outcome)
+    first_bad, last_good = (None, None) if outcome.code == "passed" else _find_bounds(case, outcome)
     newest = next((one.result for one in case.own), None)
     is_simulated = any(one.result.simulated for one in case.own)
     titles = (*(one.result.title for one in case.results), *(one.scenario.title for one in case.classifier.variants))
@@ -135,6 +136,7 @@ def _evaluate_case(case: Case, waivers: Waivers, file: Overrides, *, may_be_stal
         comparisons=outcome.comparisons,
         notes=tuple(dict.fromkeys((*outcome.notes, *note_case(case, outcome)))),
         simulated=is_simulated or (outcome.about is not None and outcome.about.result.simulated),
+        evidence=outcome.about.result.invocation if outcome.about else "",
         eased=outcome.about.eased if outcome.about and not is_passing else (),
     )
 
@@ -142,25 +144,28 @@ def _evaluate_case(case: Case, waivers: Waivers, file: Overrides, *, may_be_stal
 def _find_bounds(case: Case, outcome: Outcome) -> tuple[Sighting | None, Sighting | None]:
     """Return the first bad and the last good result among this build and the earlier ones."""
     about, sources = outcome.about, case.sources
-    if about is not None and (about.result.verdict == "pass" or about.result.context.is_experiment):
-        return None, None
-    place = about.place if about else Place()
-    trail = case.load_trail(place, before=about.result.at + 1 if about else None)
-    trail += [one for one in case.load_trail(place) if about and one.at > about.result.at and sources.is_earlier(one)]
-    is_in_line = (one for one in trail if sources.is_earlier(one) or sources.subject.tested_by(one))
-    results = [one for one in is_in_line if in_required_class(case.requirement, one)]
     if about is None:
-        return None, _sight(next((one for one in results if one.verdict == "pass" and sources.is_earlier(one)), None))
-    streak = find_streak(
-        about.result, [one for one in results if one.invocation != about.result.invocation], sources.is_ancestor
+        passes = (one for one in _load_line(case, Place(), None) if one.verdict == "pass" and sources.is_earlier(one))
+        return None, sighting_of(next(passes, None))
+    if about.result.verdict == "pass" or about.result.context.is_experiment:
+        return None, None
+    is_own_failure = outcome.verdict == "fail" and about.result.verdict == "fail"
+    failures = (one for one in case.results if is_own_failure and one.is_failure and not one.result.context.is_experiment)
+    in_clusters = {one.place.cluster: one for one in reversed(list(failures))} | {about.place.cluster: about}
+    streak = oldest_streak(
+        find_streak(one.result, _load_line(case, one.place, one.result), sources.is_ancestor) for one in in_clusters.values()
     )
-    return _sight(streak.first_bad), _sight(streak.last_good)
+    return sighting_of(streak.first_bad), sighting_of(streak.last_good)
 
 
-def _sight(result: PastScenario | None) -> Sighting | None:
-    if result is None:
-        return None
-    return Sighting(invocation=result.invocation, at=result.at, verdict=result.verdict, subject=result.subject)
+def _load_line(case: Case, place: Place, result: PastScenario | None) -> list[PastScenario]:
+    """Load the other results of this build and the earlier ones in a place."""
+    sources = case.sources
+    trail = case.load_trail(place, before=result.at + 1 if result else None)
+    trail += [one for one in case.load_trail(place) if result and one.at > result.at and sources.is_earlier(one)]
+    in_line = (one for one in trail if sources.is_earlier(one) or sources.subject.tested_by(one))
+    others = (one for one in in_line if result is None or one.invocation != result.invocation)
+    return [one for one in others if in_required_class(case.requirement, one)]
 
 
 def _has_ever_failed(case: Case) -> bool:

@@ -56,6 +56,13 @@ def last_due_time(nightly: Nightly, *, now: int) -> int | None:
     return None if found is None else int(found.timestamp()) * 10**9
 
 
+def next_overdue_time(nightly: Nightly, *, now: int) -> int | None:
+    """Return the time after ``now`` at which the next grace period ends, or None."""
+    latest = datetime.fromtimestamp((now - nightly.grace.ns) // 10**9, tz=UTC).astimezone(load_time_zone(nightly.timezone))
+    found = next(CronSim(nightly.cron, latest), None)
+    return None if found is None else int(found.timestamp()) * 10**9 + nightly.grace.ns
+
+
 def missing_clusters(nightly: Nightly, invocations: Sequence[PastInvocation]) -> tuple[str, ...]:
     """Return the clusters that did not report a nightly run. Empty if no nightly run was reported at all."""
     reported = {one.subject.get("cluster") for one in invocations}

@@ -39,13 +39,17 @@ def night_of(time_ns: int) -> int:
     return (time_ns - 12 * _HOUR) // _DAY
 
 
+def start_of_night(night: int) -> int:
+    return night * _DAY + 12 * _HOUR
+
+
 class RecentFailures:
     """The failures of one case within the policy's number of nights."""
 
     def __init__(self, case: Case, waivers: Waivers) -> None:
         self._case, self._waivers, self._sources = case, waivers, case.sources
         self._limit = case.requirement.failures or DEFAULT_FAILURE_LIMIT
-        self._since = (night_of(case.sources.now) - self._limit.nights + 1) * _DAY + 12 * _HOUR
+        self._since = start_of_night(night_of(case.sources.now) - self._limit.nights + 1)
 
     @cached_property
     def failures(self) -> list[Classified]:

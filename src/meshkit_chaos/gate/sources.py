@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import cache, cached_property
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -256,23 +256,6 @@ def open_sources(
         )
     records = open_records(history, history.store)
     return Sources(reader, policy, subject, now=now, records=records, checkout=checkout, policy_ref=ref, store=history.store)
-
-
-def build_retirement_check(
-    history: History, reader: HistoryReader, policy: Policy | None, ref: str | None
-) -> Callable[[str, str], bool]:
-    """Return a check of whether a branch, named second, no longer has a scenario that the history knows."""
-    rules, ref = (policy, ref) if policy else (Policy(path="", digest="", requirements=()), None)
-    on_branch = cache(lambda name: open_sources(history, reader, rules, Subject(pairs={"branch": name}), now=0, ref=ref))
-
-    def is_retired(scenario: str, branch: str) -> bool:
-        sources = on_branch(branch)
-        known = next((one for one in sources.known if one.scenario == scenario), None)
-        if known is not None and sources.is_in_git(known):
-            return not sources.required.variants(scenario)
-        return known is not None and RecordedBranch(reader, sources.records, (branch,)).has_dropped(known)
-
-    return is_retired
 
 
 def newest_first(results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:

@@ -1,6 +1,6 @@
 """The database triggers that record which invocations changed, for new and migrated indexes.
 
-``changed_invocation_tracking`` reads their rows and identifies the triggers by name. Each change adds a permanent row of about
+``index_version`` counts their rows and identifies the triggers by name. Each change adds a permanent row of about
 50 bytes.
 """
 

@@ -6,7 +6,7 @@ The gate, the notifications, the dashboard and ``bisect`` all ask here, so that 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from typing import Final, TypeVar
 
 from msgspec import Struct
@@ -147,6 +147,11 @@ def find_streak(
                 bad.append(earlier)
         longest = max(longest, Streak(bad[-1], None, len(bad)), key=lambda streak: streak.length)
     return longest
+
+
+def oldest_streak(streaks: Iterable[Streak]) -> Streak:
+    """Return the streak that began first, out of those of one failure in several clusters."""
+    return min(streaks, key=lambda streak: (streak.first_bad.at, streak.first_bad.invocation))
 
 
 def _list_lines(

@@ -7,11 +7,12 @@ from itertools import takewhile
 from typing import Final
 
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
-from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, group_by_cluster, is_same_fanout
+from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, group_by_cluster, is_same_fanout, restrict_to_cluster
 from meshkit_chaos.history.timeline import branch_of
 from meshkit_chaos.notify.failure_signature import Cause
 from meshkit_chaos.notify.recurring_failure_history import (
     INACTIVE_AFTER,
+    TOTAL_RESULT_LIMIT,
     CauseHistory,
     apply_renames,
     clears_cause,
@@ -34,6 +35,18 @@ def find_cluster_failures(history: HistoryReader, past: CauseHistory, causes: It
             if failure is not None and not _is_cleared(failure, series, cause):
                 found.append(failure)
     return found
+
+
+def load_earliest_cluster(history: HistoryReader, past: CauseHistory, cause: Cause) -> list[PastScenario]:
+    """Return the results of the cluster that has been failing for longest, newest first, unless that is the invocation's."""
+    by_cluster = group_by_cluster(_load_recent_results(history, past, cause)) if past.cluster else {}
+    failing = {name: list(takewhile(lambda one: has_cause(one, cause), series)) for name, series in by_cluster.items()}
+    name = min((name for name in failing if failing[name]), key=lambda name: failing[name][-1].at, default=past.cluster)
+    if name == past.cluster:
+        return []
+    query = ResultQuery(scenarios=_build_query(past, {cause.scenario}).scenarios, newest=TOTAL_RESULT_LIMIT)
+    results = apply_renames(history.results(restrict_to_cluster(name, query)), past.renames)
+    return [failing[name][0], *(one for one in results if one.at < failing[name][0].at)]
 
 
 def have_all_clusters_reported(history: HistoryReader, past: CauseHistory, causes: Iterable[Cause]) -> bool:

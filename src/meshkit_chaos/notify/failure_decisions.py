@@ -21,7 +21,7 @@ from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.notify.all_clusters_recovered_check import are_other_clusters_clean, are_other_environments_clean
 from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import FailureStatus, NotifyAction, Occasion, Ticket
-from meshkit_chaos.notify.failing_clusters import find_cluster_failures, have_all_clusters_reported
+from meshkit_chaos.notify.failing_clusters import find_cluster_failures, have_all_clusters_reported, load_earliest_cluster
 from meshkit_chaos.notify.failure_branch_grouping import (
     OTHER_BRANCHES,
     format_branch_suffix,
@@ -494,6 +494,7 @@ def _build_details(
         clone=context.clone,
         is_ticket=context.is_tracker,
         cluster_failures=tuple(find_cluster_failures(context.history, context.past, causes)),
+        load_earliest=partial(load_earliest_cluster, context.history, context.past),
     )
 
 

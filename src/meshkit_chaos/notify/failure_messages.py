@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from meshkit_chaos.clock import format_utc_minute
@@ -57,6 +57,8 @@ class CauseDetails:
     clone: FreshClone
     is_ticket: bool
     cluster_failures: tuple[PastScenario, ...] = ()
+    load_earliest: Callable[[Cause], Sequence[PastScenario]] = lambda _cause: ()
+    """Loads the results of the cluster in which a failure began, if that is another cluster."""
 
     @property
     def results(self) -> tuple[PastScenario, ...]:
@@ -301,10 +303,12 @@ def _as_sentence(text: str) -> str:
 
 def _build_failure_message(details: CauseDetails, *, title: str, lead: str, mention: bool) -> Message:
     """Build a failure message with its facts, trend, reproduction command and links, optionally mentioning the owners."""
-    occurrence, onset = details.worst, details.since
-    result = occurrence.result
+    occurrence, own = details.worst, details.since
+    result, elsewhere = occurrence.result, details.load_earliest(occurrence.cause)
+    # The facts name the same commits as the gate, but a bisection runs in this cluster.
+    onset = find_onset(details.past, elsewhere[0], occurrence.cause, elsewhere) if elsewhere else own
     commands = (
-        list_ticket_commands(result, occurrence.cause, onset, details.clone)
+        list_ticket_commands(result, occurrence.cause, own, details.clone)
         if details.is_ticket
         else [build_repro_command(result, occurrence.cause, details.clone)]
     )

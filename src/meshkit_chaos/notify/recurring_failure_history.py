@@ -611,9 +611,9 @@ class FailureOnset:
     other_changes: tuple[str, ...] = ()
 
 
-def find_onset(past: CauseHistory, result: PastScenario, cause: Cause) -> FailureOnset:
-    """Find when a failure started."""
-    series = merge_results(past.results_for(cause), past.results_for(cause, branch_only=False))
+def find_onset(past: CauseHistory, result: PastScenario, cause: Cause, series: Sequence[PastScenario] = ()) -> FailureOnset:
+    """Find when a failure started, in ``series`` or else in the invocation's own cluster."""
+    series = series or merge_results(past.results_for(cause), past.results_for(cause, branch_only=False))
     streak = find_streak(result, series, past.is_ancestor, objective=cause.objective)
     bad, good = streak.first_bad, streak.last_good
     changed = describe_other_changes(good, bad, earlier=find_previous(good, series)) if good else ()

@@ -63,7 +63,7 @@ def item_details(item: Item) -> tuple[tuple[str, str], ...]:
     lines: list[tuple[str, str]] = []
     if item.rule in RULES:
         lines.append(("rule", f"{item.rule}: {RULES[item.rule]}"))
-    if item.first_bad is not None:
+    if item.code not in PASSING_CODES and item.first_bad is not None:
         lines.append(("since", format_sighting(item.first_bad) + ", or earlier" * (item.last_good is None)))
     if item.code not in PASSING_CODES and item.last_good is not None:
         lines.append(("last good", format_sighting(item.last_good)))

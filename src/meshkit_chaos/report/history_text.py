@@ -1,4 +1,4 @@
-"""Terminal text for results in the history: a list of invocations, one in detail, a trend, and a comparison."""
+"""Terminal text for results in the history: a list of invocations, one in detail, and a trend."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from typing import Final
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
 from meshkit_chaos.history.injection_window_grouping import describe_offsets
-from meshkit_chaos.history.result_comparison import ComparisonSide, ObjectiveDifference
 from meshkit_chaos.report.shared_labels_and_formats import VERDICT_SYMBOLS, format_subject
 from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
 from meshkit_chaos.text_formatting import format_count, format_duration, format_interval, format_lower_bound, format_table
@@ -183,26 +182,3 @@ def interval_bar(objective: PastObjective, scale: int) -> str:
 def _bar_position(value: int, scale: int) -> int:
     """Return the index of the character at which a value lies in a text bar from 0 to ``scale``."""
     return min(_BAR_WIDTH - 1, value * _BAR_WIDTH // scale)
-
-
-def comparison_lines(differences: Sequence[ObjectiveDifference], *, names: tuple[str, str]) -> list[str]:
-    """Format a comparison of two sets of results as a table, with one row for each scenario and objective."""
-    head = ("scenario", "objective", *(one_line(name) for name in names), "difference")
-    rows = [
-        (
-            difference.scenario,
-            difference.objective or "(verdict)",
-            _format_side(difference.before),
-            _format_side(difference.after),
-            difference.difference,
-        )
-        for difference in differences
-    ]
-    return align_columns([head, *rows])
-
-
-def _format_side(side: ComparisonSide | None) -> str:
-    if side is None:
-        return "missing"
-    took = f" {format_time_range(side.lo, side.hi)}" if side.lo is not None else ""
-    return f"{VERDICT_SYMBOLS[side.verdict]} {side.verdict}{took}" + (f" ({side.note})" if side.note else "")

@@ -11,7 +11,13 @@ from meshkit_chaos.campaign.failure_rate_statistics import confidence_interval
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
 from meshkit_chaos.history.data_model import ResultCell
-from meshkit_chaos.text_formatting import format_duration, format_lower_bound, format_measured_time, format_upper_bound
+from meshkit_chaos.text_formatting import (
+    format_count,
+    format_duration,
+    format_lower_bound,
+    format_measured_time,
+    format_upper_bound,
+)
 
 _SHORT_COMMIT_LENGTH: Final = 7
 
@@ -85,11 +91,10 @@ def build_compare_url(template: str, last: str, first: str) -> str:
 
 @lru_cache(maxsize=4096)
 def format_failure_rate(failures: int, runs: int) -> str:
-    """Format a failure rate, such as ``fails 1 in 9, 95 % confidence interval 0.3-48 %``."""
+    """Format a failure rate, such as ``fails 1 in 9 runs, 95 % confidence interval 0.3-48 %``."""
     low, high = confidence_interval(failures, runs)
-    return (
-        f"fails {failures} in {runs}, 95 % confidence interval {_format_percent_number(low)}-{_format_percent_number(high)} %"
-    )
+    interval = f"{_format_percent_number(low)}-{_format_percent_number(high)} %"
+    return f"fails {failures} in {format_count(runs, 'run')}, 95 % confidence interval {interval}"
 
 
 def _format_percent_number(share: float) -> str:

@@ -80,6 +80,10 @@ class LastingChange(Struct, frozen=True, kw_only=True):
     between: tuple[str, str] = ("", "")
 
     @property
+    def is_drift(self) -> bool:
+        return len(self.marks) > 1
+
+    @property
     def kind(self) -> Literal["time", "failures"]:
         """Whether the change is in a recovery time or in the failure rate."""
         return "time" if self.objective else "failures"
@@ -120,15 +124,27 @@ def find_lasting_changes(runs: Sequence[RunWithResult], *, compare: str = "") ->
     level = FALSE_ALARM_RATE / max(1, sum(len(several) + 1 for several in names))
     found: list[LastingChange] = []
     for (branch, group), objectives in zip(series, names, strict=True):
-        for name in objectives:
-            found += _recovery_time_changes(group, name, branch=branch, level=level, compare=compare)
-        found += _failure_rate_changes(group, branch=branch, level=level, compare=compare)
+        times = [
+            change
+            for name in objectives
+            for change in _recovery_time_changes(group, name, branch=branch, level=level, compare=compare)
+        ]
+        rates = _failure_rate_changes(group, branch=branch, level=level, compare=compare)
+        found += (*times, *(change for change in rates if not _follows_from_drift(change, times, group)))
     leading = _main_series(series)
     return LastingChanges(
         shifts=tuple(sorted(found, key=lambda entry: (entry.since, entry.objective), reverse=True)),
         quiet=_describe_no_change(*leading, level),
         unseen=describe_untested_offsets((entry.result.invocation, entry.run) for entry in leading[1]),
     )
+
+
+def _follows_from_drift(change: LastingChange, times: Iterable[LastingChange], runs: Sequence[RunWithResult]) -> bool:
+    """Return whether more runs fail only because a time has drifted up to its limit. That build is no suspect."""
+    drifting = {drift.objective for drift in times if drift.is_drift and drift.up and drift.since < change.since}
+    since = (entry.run for entry in runs if format_day(entry.result.at) >= change.since)
+    missed = {objective.name for run in since for objective in run.objectives if objective.verdict == "fail"}
+    return change.up and bool(missed) and missed <= drifting
 
 
 def _main_series(series: Sequence[tuple[str, list[RunWithResult]]]) -> tuple[str, list[RunWithResult]]:
@@ -184,16 +200,14 @@ def _recovery_time_changes(
         for change in find_time_changes(spans, positions=_invocation_boundaries(runs), level=level)
         if _is_notable_change(spans[change.start : change.at], spans[change.at : change.end])
     ]
-    for up, group in groupby(found, key=lambda change: change.up):
+    for _, group in groupby(found, key=lambda change: change.up):
         points = list(group)
         for steps in [points] if len(points) >= _MIN_DRIFT_STEPS else [[one] for one in points]:
             first, last = steps[0], steps[-1]
             before, after = format_median_time(spans[first.start : first.at]), format_median_time(spans[last.at : last.end])
             since = format_day(runs[first.at].result.at)
             if len(steps) > 1:
-                description = (
-                    f"has {'increased' if up else 'decreased'} in {len(steps)} steps since {since}, from {before} to {after}"
-                )
+                description = f"has drifted from {before} to {after}, starting on {since} or earlier"
             else:
                 description = f"has taken {after} since {since}, previously {before}"
             marks = tuple((runs[one.at].run.run, format_median_time(spans[one.at : one.end])) for one in steps)
@@ -216,7 +230,7 @@ def _failure_rate_changes(
     for change in find_failure_rate_changes(failed, positions=_invocation_boundaries(series), level=level, exact=exact):
         before, after = failed[change.start : change.at], failed[change.at : change.end]
         description = (
-            f"has failed {_format_failure_count(after)} since {format_day(series[change.at].result.at)}, previously "
+            f"has failed {_format_failure_count(after)} runs since {format_day(series[change.at].result.at)}, previously "
             f"{_format_failure_count(before)}{_branch_suffix(branch)}"
         )
         marks = ((series[change.at].run.run, f"fails {_format_failure_count(after)}"),)
@@ -279,12 +293,14 @@ def _build_lasting_change(
         branch=branch_of(after),
         up=first.up,
         sentence=sentence,
-        where=f"last run before: {_format_time_and_build(before)}; first run after: {_format_time_and_build(after)}",
+        where=f"{len(points)} steps, the first by {_format_time_and_build(runs[first.latest].result)}"
+        if is_drift
+        else f"last run before: {_format_time_and_build(before)}; first run after: {_format_time_and_build(after)}",
         last=_format_time_and_build(before),
         first=_format_time_and_build(after),
         builds=suspected,
         compare=""
-        if changed
+        if changed or is_drift
         else build_compare_url(compare, before.subject.get("commit", ""), after.subject.get("commit", "")),
         since=format_day(runs[first.at].result.at),
         marks=marks,
@@ -314,7 +330,7 @@ def describe_suspects(change: LastingChange) -> str:
     if change.besides:
         return describe_no_suspect(change.besides)
     if not change.builds:
-        return "no single suspect build: the cause is a change between those two runs"
+        return "a slow drift: no single build is to blame"
     if len(change.builds) == 1:
         return f"suspect: the changes in {change.builds[0]}"
     return f"suspect: one of {format_count(len(change.builds), 'build')} ({format_list(change.builds)})"

@@ -1,7 +1,6 @@
 """Groups the results of one scenario by branch.
 
-Each branch is analysed separately, so no statistic on a page mixes two branches. The trunk comes first, followed by the branch
-with the most runs.
+Each branch is analysed separately, so no statistic on a page mixes two branches.
 """
 
 from __future__ import annotations
@@ -15,7 +14,6 @@ from msgspec import Struct
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.timeline import branch_of, short_branch
 from meshkit_chaos.report.text_escaping import one_line, truncate
-from meshkit_chaos.trends.release_grouping import TRUNK, BranchRanker, rank_all_equal
 
 _MAX_NAME_LENGTH: Final = 60
 _NO_BRANCH_LABEL: Final = "no branch"
@@ -44,20 +42,14 @@ def format_branch_name(subject: Mapping[str, str]) -> str:
     return f"{truncate(shown, _TRUNCATED_LENGTH)} ({hashlib.sha256(name.encode('utf-8', 'replace')).hexdigest()[:6]})"
 
 
-def group_by_branch(results: Sequence[PastScenario], rank: BranchRanker = rank_all_equal) -> tuple[BranchResults, ...]:
-    """Group a scenario's results by branch, with the most important branch first.
-
-    The trunk comes first if any of its runs passed or failed. Other branches are ordered by their number of such runs, and then
-    by recency.
-    """
+def group_by_branch(results: Sequence[PastScenario], first: str) -> tuple[BranchResults, ...]:
+    """Group a scenario's results by branch. The branch ``first`` is followed by those with the most runs."""
     grouped: dict[str, list[PastScenario]] = {}
     for result in results:
         grouped.setdefault(branch_of(result), []).append(result)
 
     def importance(group: list[PastScenario]) -> tuple[bool, int, int]:
-        """Return a sort key that ranks a branch by whether it is the trunk, by its number of runs, and by recency."""
-        decided = len(run_failure_flags(group))
-        return decided > 0 and rank(branch_of(group[0])) == TRUNK, decided, group[0].at
+        return branch_of(group[0]) == first, len(run_failure_flags(group)), group[0].at
 
     ordered = sorted(grouped.values(), key=importance, reverse=True)
     return tuple(BranchResults(words=format_branch_name(group[0].subject), results=tuple(group)) for group in ordered)

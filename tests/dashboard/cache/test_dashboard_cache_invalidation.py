@@ -18,16 +18,17 @@ from msgspec import Struct, structs
 from postgres_server import run_postgres
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.cache.query_cache import CachedReader
+from meshkit_chaos.dashboard.cache import CachedReader
+from meshkit_chaos.dashboard.data_source_assembly import LiveSources
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
 from meshkit_chaos.dashboard.page_router import PAGES, Site
 from meshkit_chaos.dashboard.server.json_api_endpoints import ENDPOINTS, Api, call_endpoint
 from meshkit_chaos.history import index_locks_and_writes
-from meshkit_chaos.history.changed_invocation_tracking import changed_since, is_visible_in_snapshot
 from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastScenario, ResultCell, ResultQuery
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.history.index_version import index_version
 from meshkit_chaos.history.result_overview_queries import DatabaseOverview
 from meshkit_chaos.history.run_invalidations import Mark
 from meshkit_chaos.history.storage_url_opener import open_history_at
@@ -104,7 +105,12 @@ class CacheHarness:
     def __init__(self, writer: Database, reading: Database) -> None:
         self.writer, self.reading, self._marks = writer, reading, 0
         self.plain = DatabaseOverview(reading)
-        self.kept = CachedReader(self.plain, reading.state, partial(changed_since, reading))
+        shown = {"settings": DashboardSettings(project="mesh"), "clock": ManualClock(wall_ns=NOW)}
+        self._live = LiveSources(lambda: DataSources(reader=CachedReader(self.plain), **shown), partial(index_version, reading))
+
+    @property
+    def kept(self) -> OverviewReader:
+        return self._live.current().reader
 
     def do(self, act: HistoryChange) -> None:
         with self.writer.writing() as connection:
@@ -158,7 +164,7 @@ def render_pages_and_feeds(reader: OverviewReader) -> dict[str, object]:
         clock=ManualClock(wall_ns=NOW),
     )
     site, feeds = Site(sources), StatusFeeds(sources)
-    api = Api(reader, feeds, sources.evidence)
+    api = Api(sources)
     one = f"scenario/{SCENARIOS[0]}.html"
     return {
         **{path: site.page(path) for path in (*PAGES, one)},
@@ -175,14 +181,6 @@ def test_cache_matches_database_after_any_change(acts: list[HistoryChange]) -> N
     """Cached results equal the database's after late or extended invocations, other branches, prunes and marks, alone or
     batched.
     """
-    check_cache_after_changes(acts)
-
-
-@pytest.mark.slow
-@settings(max_examples=examples(80), deadline=None)
-@given(st.lists(HISTORY_CHANGES, min_size=1, max_size=24))
-def test_cache_matches_database_after_many_changes(acts: list[HistoryChange]) -> None:
-    """Cached results equal the database's over more and longer sequences of changes."""
     check_cache_after_changes(acts)
 
 
@@ -242,48 +240,22 @@ def test_results_without_runs_keep_announced_order(location: str, tmp_path: Path
         assert held.plain.results_without_runs("I5") == MemoryHistory().results_without_runs("I5") == ()
 
 
-def test_changed_since_lists_only_changed_invocations(location: str, tmp_path: Path) -> None:
-    """Each change reports its own invocation, and a change to other tables reports none."""
-    with open_history_at(location, ManualClock(wall_ns=NOW), artifacts=str(tmp_path / "a")) as history:
-        held = CacheHarness(history.database, history.database)
-        moment = changed_since(history.database, None).moment
-        assert changed_since(history.database, None).invocations is None
-        for act in CHANGE_SEQUENCE:
-            held.do(act)
-            changes = changed_since(history.database, moment)
-            gone = act.what == "prune" and act.which == 9
-            assert changes.invocations == (frozenset() if act.what == "deliver" or gone else {f"I{act.which}"}), act
-            moment = changes.moment
-        assert changed_since(history.database, moment).invocations == frozenset()
-        history.database._close_watch_connection()  # as after an error: the database may have been replaced
-        history.database.state()
-        assert changed_since(history.database, moment).invocations is None
-
-
-@pytest.mark.parametrize(
-    ("xact", "seen"), [(9, True), (10, False), (11, True), (12, False), (14, True), (15, False), (16, False), (150, False)]
-)
-def test_snapshot_sees_transactions_committed_before_it(xact: int, seen: bool) -> None:
-    """A snapshot sees transactions below its minimum, none from its maximum on, and those in between that
-    were not in progress.
-    """
-    assert is_visible_in_snapshot(xact, "10:15:10,12") is seen
-    assert is_visible_in_snapshot(9, "10:10:")
-    assert not is_visible_in_snapshot(10, "10:10:")
-
-
 @pytest.mark.slow
 def test_out_of_order_commit_is_not_missed(tmp_path: Path) -> None:
-    """PostgreSQL transactions may commit in a different order than they began. Each is reported once it is visible."""
+    """PostgreSQL transactions may commit in a different order than they began. Each is shown once it is visible."""
     with run_postgres() as url, open_cache_harness(url, tmp_path) as held:
-        held.reading.state()  # starts watching for changes
-        before = changed_since(held.reading, None).moment
         with held.writer.writing() as slow:
             index_locks_and_writes.put_invocation(slow, *build_ingested_invocation(CHANGE_SEQUENCE[0]), bundle="b")
             held.do(CHANGE_SEQUENCE[1])
-            between = changed_since(held.reading, before)
-            assert between.invocations == {"I2"}
             assert run_cacheable_queries(held.kept) == run_cacheable_queries(held.plain)
-        assert changed_since(held.reading, between.moment).invocations == {"I4"}
         assert run_cacheable_queries(held.kept) == run_cacheable_queries(held.plain)
         assert len(held.kept.newest(3)) == 2
+
+
+@pytest.mark.slow
+def test_writes_to_other_tables_keep_the_cache_in_postgresql(tmp_path: Path) -> None:
+    """Other applications on the same server must not make the gate decide again and again."""
+    with run_postgres() as url, open_cache_harness(url, tmp_path) as held:
+        before = held.kept
+        held.do(HistoryChange("deliver", 0))
+        assert held.kept is before

@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 import sqlalchemy as sa
-from alembic import command
-from alembic.config import Config
 from gate_builders import NOW
 from history_builder import open_test_history
 from postgres_server import find_postgres_bin, run_postgres, run_standby, wait_for_replica
@@ -26,8 +24,7 @@ from test_dashboard_cache_invalidation import (
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import index_locks_and_writes, migrations
-from meshkit_chaos.history.changed_invocation_tracking import changed_since
+from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history.database import Database
 from meshkit_chaos.history.index_tables import results
 from meshkit_chaos.history.storage_url_opener import open_history_at
@@ -173,23 +170,6 @@ def test_replica_shows_commits_while_older_transaction_is_open(tmp_path: Path) -
             assert [one.invocation for one in held.kept.newest(9)] == ["I2", "I4", "I7"]
 
 
-@pytest.mark.parametrize("revision", ["0001", "0002", "0003"])
-def test_migrated_database_tracks_changes(tmp_path: Path, revision: str) -> None:
-    """Migrating from any earlier schema adds the triggers, so later writes are reported as changes."""
-    engine = sa.create_engine(f"sqlite:///{tmp_path / 'index.sqlite'}")
-    with engine.begin() as connection:
-        config = Config()
-        config.set_main_option("script_location", str(Path(migrations.__path__[0])))
-        config.attributes["connection"] = connection
-        command.upgrade(config, revision)
-    engine.dispose()
-    with open_cache_harness(str(tmp_path), tmp_path) as held:
-        moment = changed_since(held.reading, None).moment
-        assert moment.form
-        held.do(CHANGE_SEQUENCE[0])
-        assert changed_since(held.reading, moment).invocations == {"I4"}
-
-
 GRANT_STATEMENTS = (
     "CREATE ROLE looker LOGIN",
     "GRANT SELECT ON ALL TABLES IN SCHEMA public TO looker",
@@ -214,12 +194,9 @@ def test_change_tracking_works_with_minimal_privileges(tmp_path: Path) -> None:
         )
         looker.database.make_read_only()
         held = CacheHarness(taker.database, looker.database)
-        for act in CHANGE_SEQUENCE[:-1]:
+        for act in CHANGE_SEQUENCE:
             held.do(act)
             assert run_cacheable_queries(held.kept) == run_cacheable_queries(held.plain)
-        moment = changed_since(looker.database, None).moment
-        held.do(CHANGE_SEQUENCE[-1])
-        assert changed_since(looker.database, moment).invocations == {"I1"}
 
 
 @pytest.mark.slow

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import re
+
 from gate_builders import make_result, make_run
 from msgspec import structs
+from page_reading import make_sources, page_text
 
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
 from meshkit_chaos.trends.lasting_change_summaries import describe_suspects, find_lasting_changes, runs_oldest_first
-from meshkit_chaos.trends.suspect_builds import explain_failure
 
 SETTING = "the scenario, its environment or a variable"
 
@@ -70,9 +72,6 @@ def test_first_failure_after_setting_change_blames_no_build(golden) -> None:
     subject = {"commit": "900d", "branch": "main"}
     old = [structs.replace(make_result_with_plan("a"), at=at, invocation=f"I{at}", subject=subject) for at in (2, 1)]
     failed = structs.replace(make_result("fail", runs=(structs.replace(make_run("fail"), plan_digest="b", tool="1.0"),)), at=3)
-    found = explain_failure([failed, *old], branch="main", compare="https://forge/{last}...{first}")
-    assert found is not None
-    assert found.compare == ""
-    assert found.suspicion == golden
+    assert re.search("Change: (.*?) Measured", page_text(make_sources(failed, *old)))[1] == golden
     same = structs.replace(make_result("fail", runs=(structs.replace(make_run("fail"), plan_digest="a", tool="1.0"),)), at=3)
-    assert explain_failure([same, *old], branch="main") is None
+    assert "Change:" not in page_text(make_sources(same, *old))

@@ -87,7 +87,7 @@ def test_dropped_delivery_needs_no_attention(golden) -> None:
     assert page.sentence == golden
     assert page.tone == "pass"
     line = next(one for one in page.lines if one.state == "dropped")
-    assert (line.tone, line.key, line.when) == ("not-run", "", "2026-11-25 07:00 UTC")
+    assert (line.tone, line.key, line.when) == ("not-run", "", "2026-11-25 08:00 UTC")
     assert line.did == golden
     assert [(state, count) for state, _, count in page.channels[0].counts] == [("delivered", 1), ("dropped", 1)]
     assert page.channels[0].tone == "pass"

@@ -93,13 +93,6 @@ def test_each_decision_lists_its_findings(golden) -> None:
     assert made.head == newest.hash
 
 
-def test_entries_are_searchable_by_failure_and_build() -> None:
-    """An entry's search text contains its scenarios, codes, build and hash."""
-    [entry] = build_decision_log(verify_log(build_log((NOW, FAILED)))).entries
-    for word in ("leader-killed", "failed", "blocked", "c0ffee", entry.hash):
-        assert word in entry.search
-
-
 def test_a_long_log_lists_the_newest_and_counts_the_others() -> None:
     """The page reports how many older entries it omits."""
     made = build_decision_log(verify_log(build_log(*((NOW + number, {}) for number in range(MAX_ENTRIES + 3)))))
@@ -133,14 +126,14 @@ def test_incomplete_last_line_is_reported() -> None:
 def test_page_without_log_explains_how_to_create_one() -> None:
     """Without a log, the page names the option and the command that writes one."""
     shown = render_gate_page(None)
-    assert "No gate log was specified. Pass" in shown
+    assert "No decision has been recorded. Pass" in shown
     assert "gate check --log" in shown
 
 
 def test_override_shows_whether_gate_used_it(golden) -> None:
     """An unexpired override that the gate did not use is not shown as being in effect."""
-    assert "used for this build" in render_gate_page(None)
-    assert "not used: " in render_gate_page(None, make_history(make_result("fail", commit="beef")))
+    assert "used for the newest build" in render_gate_page(None)
+    assert "not used for the newest build: " in render_gate_page(None, make_history(make_result("fail", commit="beef")))
     here = structs.replace(GRANTED_OVERRIDES, protected=False)
     shown = build_gate_page(
         make_decision(make_history(make_result("fail")), file=here),
@@ -174,7 +167,7 @@ def test_comparisons_are_a_table() -> None:
 
 
 def test_no_page_trusts_an_altered_log() -> None:
-    """Waivers appear in the grid and decisions in the scenario's timeline only if the log is intact."""
+    """Decisions appear in the scenario's timeline only if the log is intact."""
     held = make_history(make_result("fail", hours=2))
     log = build_log((NOW - DAY, PASSED), (NOW - HOUR, WAIVED))
     for told, believed in ((log, True), (log.replace(b'"seq":0', b'"seq":7', 1), False)):
@@ -185,7 +178,6 @@ def test_no_page_trusts_an_altered_log() -> None:
             )
         )
         grid, line = made.page(page_url_paths.GRID) or "", made.page(page_url_paths.scenario_page("leader-killed")) or ""
-        assert (">waived<" in grid) is believed
         assert ('<span class="tag">gate</span>' in line) is believed
         for rendered in (line, grid, made.page(page_url_paths.READINESS) or ""):
             assert ("log was altered" in rendered) is not believed

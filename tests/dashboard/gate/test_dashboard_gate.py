@@ -10,6 +10,7 @@ from test_gate_situations import POLICIES, history_for_row, load_rows, overrides
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.release_readiness.answers import answer_default_branch
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.override_data_model import Overrides
 
@@ -25,7 +26,8 @@ def test_dashboard_agrees_with_gate_in_every_situation() -> None:
         )
         settings = DashboardSettings(project="mesh", policy=rules)
         files = GateFiles(overrides=lambda file=file: file)  # type: ignore[misc]  # binds the loop variable
-        pages = DataSources(reader=reader, settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files).decision()
+        sources = DataSources(reader=reader, settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files)
+        pages = (answer := answer_default_branch(sources)) and answer.decision
         if pages is None:
             assert row.exit != 0, row
             continue

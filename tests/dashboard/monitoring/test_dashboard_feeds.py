@@ -168,9 +168,9 @@ def test_export_writes_badges_and_removes_old_ones(tmp_path: Path) -> None:
 
 
 def test_release_badge_is_green_only_if_gate_is_open() -> None:
-    """If every scenario passed but a scheduled nightly run is missing, the badge reports that the gate is not open."""
+    """If every scenario passed but a scheduled nightly run is missing, the badge reports that blocked."""
     good = make_result("pass", modules=("m",), hours=2, subject={"version": "1", "branch": "main", "commit": "c0ffee"})
-    assert ": ready" not in (
+    assert "open" not in (
         make_status_feeds(make_history(good), nightly=True, now=NOW + 30 * HOUR).render_badge_at("release.svg") or ""
     )
     late = make_history(
@@ -178,9 +178,11 @@ def test_release_badge_is_green_only_if_gate_is_open() -> None:
     )
     closed = make_status_feeds(late, nightly=True)
     for path in ("release.svg", "release/1.svg"):
-        assert "the gate is not open" in (closed.render_badge_at(path) or "")
-    assert "the gate is not open" in dict(closed.render_all_badges())["badge/release.svg"]
-    assert "ready" in (make_status_feeds(make_history(good)).render_badge_at("release.svg") or "")
+        assert "blocked" in (closed.render_badge_at(path) or "")
+    assert "blocked" in dict(closed.render_all_badges())["badge/release.svg"]
+    assert "– 1 of 1 scenario passed, no decision" in (
+        make_status_feeds(make_history(good)).render_badge_at("release.svg") or ""
+    )
 
 
 def test_grafana_dashboard_is_consistent() -> None:

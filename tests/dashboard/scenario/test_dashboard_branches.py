@@ -66,8 +66,8 @@ def test_failure_rates_are_not_pooled_across_branches() -> None:
     text = render_scenario_text(
         merge_newest_first(make_branch_results(MAIN, 10), make_branch_results(RELEASE, 9, verdict="fail", hour=12))
     )
-    assert "On main, this scenario fails 0 in 10, 95 % confidence interval" in text
-    assert re.search(r"release/1\.0 .{0,60}fails 9 in 9, 95 % confidence interval", text)
+    assert "results on main, this scenario fails 0 in 10 runs, 95 % confidence interval" in text
+    assert re.search(r"release/1\.0 .{0,60}fails 9 in 9 runs, 95 % confidence interval", text)
     assert "in 19" not in text
 
 
@@ -92,16 +92,7 @@ def test_headline_verdict_names_its_branch() -> None:
         make_branch_results({"version": "1.2", "branch": "release/1.2"}, 5, hour=12),
     )
     assert "Latest result, 2026-11-25 06:00 UTC, on release/1.0: the run is fail." in render_scenario_text(without)
-    assert "UTC: the run is pass." in render_scenario_text(make_branch_results(MAIN, 10))
-
-
-def test_single_branch_is_not_named() -> None:
-    """The page does not mention branches if there is only one, or none."""
-    for subject in (MAIN, {"version": "1.1"}):
-        text = render_scenario_text(make_branch_results(subject, 10))
-        assert "This scenario fails 0 in 10, 95 % confidence interval" in text
-        assert "On main," not in text
-        assert "ther branches" not in text
+    assert "UTC, on main: the run is pass." in render_scenario_text(make_branch_results(MAIN, 10))
 
 
 def test_results_without_branch_form_their_own_group() -> None:
@@ -110,19 +101,21 @@ def test_results_without_branch_form_their_own_group() -> None:
         merge_newest_first(make_branch_results(MAIN, 10), make_branch_results({"version": "0.9"}, 4, verdict="fail", hour=12))
     )
     assert re.search(r"no branch .{0,60}fails 4 in 4", text)
-    assert "On main, this scenario fails 0 in 10" in text
+    assert "results on main, this scenario fails 0 in 10" in text
 
 
 def test_branch_with_most_evidence_comes_first() -> None:
     """Only passed and failed runs count as evidence, and a tie goes to the branch with the newest result."""
     unsure = make_branch_results(RELEASE, 20, verdict="inconclusive", hour=12)
-    assert [one.words for one in group_by_branch(merge_newest_first(make_branch_results(MAIN, 5), unsure))] == [
+    assert [one.words for one in group_by_branch(merge_newest_first(make_branch_results(MAIN, 5), unsure), "unknown")] == [
         "main",
         "release/1.0",
     ]
     assert [
         one.words
-        for one in group_by_branch(merge_newest_first(make_branch_results(MAIN, 5), make_branch_results(RELEASE, 5, hour=-1)))
+        for one in group_by_branch(
+            merge_newest_first(make_branch_results(MAIN, 5), make_branch_results(RELEASE, 5, hour=-1)), "unknown"
+        )
     ] == [
         "release/1.0",
         "main",
@@ -165,7 +158,7 @@ def test_gate_power_uses_newest_build_of_shown_branch(golden) -> None:
         "pass", hours=2, invocation="three", subject=own[0].subject, runs=tuple(make_run("pass", n) for n in range(3))
     )
     both = merge_newest_first(own, older, make_branch_results(RELEASE, 2, hour=-1.5))
-    (shown, *_) = group_by_branch(both)
+    (shown, *_) = group_by_branch(both, "unknown")
     rules = make_policy(WITH_REGRESSION)
     found = estimate_gate_power(both, "converge-one-leader", policy=rules, now=NOW, newest=shown.results[0], branch=shown.words)
     assert found.sentence == golden
@@ -217,7 +210,7 @@ def test_branches_with_similar_labels_stay_separate() -> None:
         make_branch_results(one, 5, hour=1),
         make_branch_results(other, 3, verdict="fail", hour=2),
     )
-    words = [held.words for held in group_by_branch(both)]
+    words = [held.words for held in group_by_branch(both, "unknown")]
     assert len(set(words)) == 3
     assert max(map(len, words)) < 70
     page = render_scenario_html(both)
@@ -228,8 +221,8 @@ def test_branches_with_similar_labels_stay_separate() -> None:
         make_branch_results({"version": "1", "branch": "no branch"}, 3),
         make_branch_results({"version": "1"}, 2, verdict="fail", hour=1),
     )
-    assert len({held.words for held in group_by_branch(nameless)}) == 2
-    (found,) = build_result_rows(nameless, page_path="scenario/x.html", branch=group_by_branch(nameless)[0].words)
+    assert len({held.words for held in group_by_branch(nameless, "unknown")}) == 2
+    (found,) = build_result_rows(nameless, page_path="scenario/x.html", branch=group_by_branch(nameless, "unknown")[0].words)
     assert [bool(row.branch) for row in found.rows] == [False, True, False, True, False]
 
 

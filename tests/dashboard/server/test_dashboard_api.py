@@ -8,8 +8,7 @@ import pytest
 from gate_builders import NOW, make_history, make_result
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, no_evidence
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.server.json_api_endpoints import (
     API_ROOT,
     DEFAULT_ITEMS,
@@ -37,7 +36,7 @@ def fetch_invocation(**parameters: str) -> WholeInvocation:
     )
     sources = DataSources(reader=held, settings=DashboardSettings(project="m"), clock=ManualClock(wall_ns=NOW))
     endpoint = next(one for one in ENDPOINTS if one.path == PATH)
-    response = call_endpoint(Api(held, StatusFeeds(sources), no_evidence), endpoint, {"invocation": "I1", **parameters})
+    response = call_endpoint(Api(sources), endpoint, {"invocation": "I1", **parameters})
     assert isinstance(response, WholeInvocation)
     return response
 

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 from dashboard_server import Client, serve_components
-from gate_builders import NOW, make_history, make_result
+from gate_builders import NOW, make_history, make_policy, make_result
 
 from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.dashboard.data_source_assembly import LiveSources
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.errors import HistoryProblem
 
 HOSTILE = "<script>alert(1)</script>"
@@ -30,13 +30,10 @@ def client() -> Iterator[Client]:
     from meshkit_chaos.dashboard.server.app import ServerComponents  # noqa: PLC0415  # needs the packages that dashboard_server checks for
 
     clock, files = ManualClock(wall_ns=NOW), GateFiles(overrides=raise_unreadable_overrides)
-    site = Site(
-        DataSources(
-            reader=make_history(make_result("pass")), settings=DashboardSettings(project="mesh"), clock=clock, gate_files=files
-        )
-    )
-    parts: Any = None
-    with serve_components(ServerComponents(site=site, feeds=parts, api=parts, download=lambda path: None)) as one:
+    settings = DashboardSettings(project="mesh", policy=make_policy())
+    sources = DataSources(reader=make_history(make_result("pass")), settings=settings, clock=clock, gate_files=files)
+    live = LiveSources(lambda: sources, tuple)
+    with serve_components(ServerComponents(sources=live)) as one:
         yield one
 
 
@@ -59,7 +56,7 @@ def test_unavailable_page_explains_the_fix(client: Client) -> None:
     assert HOSTILE not in answer.text
     main = answer.text.partition("<main")[2].partition("</main>")[0]
     assert "sign-pass" not in main
-    assert client.get("/grid.html", headers=BROWSER_HEADERS).status == 200
+    assert client.get("/coverage.html", headers=BROWSER_HEADERS).status == 200
 
 
 def test_non_browser_client_gets_plain_text_error(client: Client, golden) -> None:

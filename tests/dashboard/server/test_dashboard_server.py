@@ -314,11 +314,11 @@ def test_internal_error_leaks_no_details(held: History) -> None:
     from meshkit_chaos.dashboard.server.app import ServerComponents, create_app  # noqa: PLC0415  # needs the packages that dashboard_server checks for
 
     class Broken:
-        def page(self, path: str, parameters: object) -> str:
-            raise RuntimeError(f"secret in {path}")
+        def current(self) -> None:
+            raise RuntimeError("secret in grid.html")
 
     parts: Any = Broken()
-    app = create_app(ServerComponents(site=parts, feeds=parts, api=parts, download=lambda path: None))
+    app = create_app(ServerComponents(sources=parts))
     scope = {
         "type": "http", "method": "GET", "path": "/grid.html", "raw_path": b"/grid.html", "query_string": b"",
         "headers": [(b"host", b"localhost")], "http_version": "1.1", "scheme": "http", "server": ("localhost", 80),

@@ -13,13 +13,15 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import DataSources
-from meshkit_chaos.dashboard.release_readiness.readiness_table import NO_MODULE
+from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import load_standing_results
+from meshkit_chaos.dashboard.release_readiness.answers import NO_MODULE
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.override_data_model import is_glob
 from meshkit_chaos.gate.scenario_selection import counts_as_exercise
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
+from meshkit_chaos.history.timeline import is_same_build
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, name_key
 from meshkit_chaos.slo import Duration
@@ -39,7 +41,7 @@ Age = Literal["new", "ageing", "old", "never"]
 
 
 class CoverageCell(Struct, frozen=True, kw_only=True):
-    """The latest test of one module with one kind of fault.
+    """The worst of the latest tests of one module with one kind of fault.
 
     ``day`` is empty if there was no test. ``days`` is the age of the test in UTC days.
     """
@@ -65,7 +67,9 @@ class CoverageRow(Struct, frozen=True, kw_only=True):
     @property
     def search(self) -> str:
         """The text that the page's filter box matches against."""
-        return " ".join((self.module, *(f"{one.kind} {one.age}" for one in self.proofs if one.day))).lower()
+        return " ".join(
+            (self.module, *(f"{one.kind} {one.age} {one.verdict} {one.scenario}" for one in self.proofs if one.day))
+        ).lower()
 
 
 class CoverageMatrix(Struct, frozen=True, kw_only=True):
@@ -105,12 +109,7 @@ def build_coverage_matrix(
     """
     limits = {name_key(module): limit for module, limit in (max_ages or {}).items()}
     modules = first_spellings((*(max_ages or {}), *(module for result in known for module in result.modules or (NO_MODULE,))))
-    newest: dict[tuple[str, str], PastScenario] = {}
-    for result in sorted((result for result in results if result.at - now <= CLOCK_TOLERANCE.ns), key=lambda result: result.at):
-        effective = {
-            kind for run in result.runs if not run.invalidated and run.verdict in ("pass", "fail") for kind in run.faults
-        }
-        newest |= {(name_key(module), kind): result for module in result.modules or (NO_MODULE,) for kind in effective}
+    newest = _find_worst_tests([result for result in results if result.at - now <= CLOCK_TOLERANCE.ns], now)
     all_kinds = tuple(dict.fromkeys((*kinds, *sorted({kind for _, kind in newest}))))
     tested_kinds = tuple(kind for kind in all_kinds if any((module, kind) in newest for module in modules))
     rows = tuple(
@@ -129,6 +128,28 @@ def build_coverage_matrix(
         old=old,
         bare=tuple(row.module for row in rows if not row.exercised),
     )
+
+
+def _find_worst_tests(results: Sequence[PastScenario], now: int) -> dict[tuple[str, str], PastScenario]:
+    """Return, by module and kind of fault, a scenario whose newest build failed, or else the newest pass.
+
+    A failure that is older than ``MAX_AGE`` gives way to a newer test, because its scenario may have been deleted.
+    """
+    by_scenario: dict[tuple[str, str], list[PastScenario]] = {}
+    for result in sorted(results, key=lambda result: result.at, reverse=True):
+        decided = (run for run in result.runs if not run.invalidated and run.verdict in ("pass", "fail"))
+        for kind in {kind for run in decided for kind in run.faults}:
+            by_scenario.setdefault((result.scenario, kind), []).append(result)
+    candidates: dict[tuple[str, str], list[PastScenario]] = {}
+    for (_, kind), (newest, *older) in by_scenario.items():
+        failures = (result for result in older if result.verdict == "fail" and is_same_build(result, newest))
+        worst = newest if newest.verdict == "fail" else next(failures, newest)
+        for module in newest.modules or (NO_MODULE,):
+            candidates.setdefault((name_key(module), kind), []).append(worst)
+    return {
+        key: max(found, key=lambda result: (result.verdict == "fail" and now - result.at <= MAX_AGE.ns, result.at))
+        for key, found in candidates.items()
+    }
 
 
 def _summarize_coverage(exercised: int, total: int, old: int, environment_class: str) -> str:
@@ -190,8 +211,12 @@ def render_coverage_page(sources: DataSources, page_path: str, parameters: Mappi
         environment_class="" if is_glob(required_class) else required_class,
         newest=RESULTS_PER_SCENARIO,
     )
+    branch = sources.builds().branch
+    # With many clusters, the failure of the newest build need not be among the newest results.
+    failures = (standing.failure for standing in load_standing_results(sources, branch).values() if standing.failure)
+    results = (result for result in (*sources.results_on(branch, query), *failures) if not result.context.is_experiment)
     matrix = build_coverage_matrix(
-        [one for one in sources.reader.results(query) if policy is None or counts_as_exercise(policy, one)],
+        [result for result in results if policy is None or counts_as_exercise(policy, result)],
         sources.reader.known(),
         tuple(CATALOGUE),
         now=sources.clock.wall_ns(),
@@ -199,4 +224,4 @@ def render_coverage_page(sources: DataSources, page_path: str, parameters: Mappi
         max_ages=policy.exercised_within if policy is not None else None,
         environment_class=required_class,
     )
-    return sources.page("coverage.html.j2", page_path=page_path, title="Coverage", coverage=matrix)
+    return sources.page("coverage.html.j2", page_path=page_path, title="Coverage", coverage=matrix, branch=branch)

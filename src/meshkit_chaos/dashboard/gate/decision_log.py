@@ -15,6 +15,7 @@ from meshkit_chaos.campaign.failure_rate_statistics import confidence_interval
 from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
 from meshkit_chaos.gate.decision_data_model import PASSING_CODES, Decision
 from meshkit_chaos.gate.stored_decisions import merge_stored_decisions
+from meshkit_chaos.history.timeline import short_branch
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report import svg_elements
 from meshkit_chaos.report.text_escaping import one_line, truncate
@@ -47,12 +48,6 @@ class LogEntryRow(Struct, frozen=True, kw_only=True):
     subject: str
     hash: str
     before: str
-
-    @property
-    def search(self) -> str:
-        """The text that the page's filter box matches against."""
-        names = (name for finding in self.findings for name in finding[:2])
-        return " ".join((self.when, self.what, self.build, self.sentence, self.subject, self.hash, *names)).lower()
 
 
 class MonthSummary(Struct, frozen=True, kw_only=True):
@@ -170,7 +165,7 @@ def build_entry_row(entry: LogEntry) -> LogEntryRow:
         when=format_minute(entry.at) if _is_valid_timestamp(entry.at) else "invalid time",
         what=("open" if opened else "blocked") if is_decision else _sanitize(entry.kind),
         tone="not-run" if not is_decision else "fail" if not opened else "invalid" if _used_override(entry) else "pass",
-        build=_sanitize(short_build_name(subject)),
+        build=_sanitize(short_build_name(subject) + (f" on {branch}" if (branch := branch_of_entry(entry)) else "")),
         sentence=_sanitize(body.get("sentence") or body.get("reason") or ""),
         findings=tuple(
             map(_format_finding, [item for item in entry.mappings("items") if not _is_plain_pass(item)][:_MAX_FINDINGS])
@@ -180,6 +175,16 @@ def build_entry_row(entry: LogEntry) -> LogEntryRow:
         hash=one_line(entry.hash),
         before=one_line(entry.before),
     )
+
+
+def branch_of_entry(entry: LogEntry) -> str:
+    """Return the branch of the build that a decision is about, or "" if it is unknown."""
+    label = _dict_or_empty(entry.body.get("subject")).get("branch")
+    return short_branch(str(entry.body.get("branch") or entry.body.get("default_branch") or label or ""))
+
+
+def commit_of_entry(entry: LogEntry) -> str:
+    return str(_dict_or_empty(entry.body.get("subject")).get("commit") or "")
 
 
 def _is_plain_pass(item: Mapping[str, Any]) -> bool:

@@ -4,27 +4,37 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
+from itertools import accumulate
 from typing import Final
 
 from msgspec import Struct, structs
 
 from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.gate.decision_log import DecisionLog, build_decision_log
+from meshkit_chaos.dashboard.release_readiness.answers import Row, answer_default_branch
+from meshkit_chaos.dashboard.release_readiness.row_details import Step, split_remedy
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.gate.audit_log import LogEntry, VerifiedLog
-from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, PASSING_CODES, Comparison, Decision, Item, OverrideUse
+from meshkit_chaos.gate.audit_log import VerifiedLog
+from meshkit_chaos.gate.decision_data_model import PASSING_CODES, Comparison, Decision, Item, OverrideUse
 from meshkit_chaos.gate.override_data_model import Override, Overrides
 from meshkit_chaos.gate.stored_decisions import used_overrides
+from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.report.gate_wording import describe_candidate, format_headline, item_details, item_name, sort_items
+from meshkit_chaos.report.gate_wording import (
+    describe_candidate,
+    format_build,
+    format_headline,
+    item_details,
+    item_name,
+    sort_items,
+)
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.text_formatting import format_share
 from meshkit_chaos.trends.display_formats import format_minute
 
 MIN_POWER: Final = 0.8
 """The statistical power below which an undetected regression may still exist."""
-MAX_ITEMS: Final = 90
-"""The maximum number of decision items on the page."""
+_MAX_ITEMS_BYTES: Final = 110_000
 
 
 class ComparisonRow(Struct, frozen=True, kw_only=True):
@@ -47,17 +57,18 @@ class ComparisonRow(Struct, frozen=True, kw_only=True):
 class DecisionItemRow(Struct, frozen=True, kw_only=True):
     """A table row for one check in the release gate's decision, such as one scenario under one requirement.
 
-    ``story`` holds labelled details: since when it fails, the last good build, and what would open the gate.
+    ``story`` holds labelled details, such as since when it fails. ``steps`` would open the gate.
     """
 
     about: str
     href: str
-    tone: VerdictName
+    tone: str
     code: str
     sentence: str
     shadow: bool
     good: bool
     story: tuple[tuple[str, str], ...]
+    steps: tuple[Step, ...]
     comparisons: tuple[ComparisonRow, ...]
 
 
@@ -65,6 +76,7 @@ class OverrideRow(Struct, frozen=True, kw_only=True):
     """A table row for one override. ``use`` describes whether the decision on the newest build used it."""
 
     id: str
+    build: str
     scenario: str
     objective: str
     accepts: str
@@ -108,37 +120,33 @@ def build_gate_page(
     uses = {one.id: one for one in decision.overrides} if decision is not None else {}
     in_file = {one.digest for one in overrides.entries}
     rows = [_build_override_row(one, uses, now=now, read_from_ref=overrides.protected) for one in overrides.entries]
-    rows = [structs.replace(one, state="revoked") if one.id in overrides.revoked else one for one in rows]
+    revoked = {*overrides.revoked, *(use.id for use in uses.values() if use.refusal == "revoked")}
+    rows = [structs.replace(one, state="revoked") if one.id in revoked else one for one in rows]
     rows += [_build_unlisted_override_row(one, now=now) for one in used_overrides(stored) if one.digest not in in_file]
-    items = sort_items(decision)[:MAX_ITEMS] if decision is not None else ()
+    items = _select_items(decision) if decision is not None else ()
     return GatePage(
         headline=format_headline(decision) if decision is not None else "",
         open=decision.open if decision is not None else False,
         subject=describe_candidate(decision) if decision is not None else "",
         items=tuple(_build_item_row(item, page_path=page_path, with_page=known) for item in items),
-        notes=_collect_notes(decision) if decision is not None else (),
+        notes=_collect_notes(decision, shown=len(items)) if decision is not None else (),
         overrides=tuple(sorted(rows, key=lambda one: one.expires, reverse=True)),
         log=build_decision_log(chain, stored),
     )
 
 
-def _collect_notes(decision: Decision) -> tuple[str, ...]:
+def _select_items(decision: Decision) -> list[Item]:
+    """Return as many items as fit on the page, worst first."""
+    items = sort_items(decision)
+    sizes = (700 + 3 * len(encode(item)) // 2 + 400 * len(item.commands) for item in items)
+    return items[: max(1, sum(total <= _MAX_ITEMS_BYTES for total in accumulate(sizes)))]
+
+
+def _collect_notes(decision: Decision, *, shown: int) -> tuple[str, ...]:
     """Return the remarks of a release gate decision, preceded by a notice if the page omits some of its checks."""
-    omitted = len(decision.items) - MAX_ITEMS
+    omitted = len(decision.items) - shown
     notice = (f"{omitted} more are not shown; `meshkit-chaos gate check` lists all of them",) if omitted > 0 else ()
     return (*notice, *(one_line(note) for note in decision.notes))
-
-
-def find_waived_scenarios(entries: Sequence[LogEntry]) -> frozenset[tuple[str, str]]:
-    """Return the pairs of commit and scenario whose failures a logged gate decision waived."""
-    found = set()
-    for entry in entries:
-        subject = entry.body.get("subject")
-        commit = subject.get("commit", "") if isinstance(subject, dict) else ""
-        if entry.kind == "decision" and commit:
-            items = (item for item in entry.mappings("items") if item.get("code") == "waived")
-            found |= {(str(commit), str(item.get("scenario", ""))) for item in items}
-    return frozenset(found)
 
 
 def _build_item_row(item: Item, *, page_path: str, with_page: AbstractSet[str]) -> DecisionItemRow:
@@ -146,20 +154,19 @@ def _build_item_row(item: Item, *, page_path: str, with_page: AbstractSet[str]) 
 
     The row links to its scenario if that is in ``with_page``, the scenarios that have a dashboard page.
     """
-    tone: VerdictName = "fail" if item.code in FAILURE_CODES else "inconclusive"
-    if item.code in PASSING_CODES:
-        tone = "invalid" if item.code == "waived" else "pass"
+    row = Row(scenario=item.scenario, item=item)
     return DecisionItemRow(
         about=item_name(item),
         href=page_url_paths.relative(page_url_paths.scenario_page(item.scenario), page_path=page_path)
         if item.scenario in with_page
         else "",
-        tone=tone,
-        code=item.code,
+        tone=row.tone,
+        code=row.word,
         sentence=one_line(item.sentence),
         shadow=item.mode == "shadow",
         good=item.code in PASSING_CODES,
-        story=tuple((label, value) for label, value in item_details(item) if label != "compared"),
+        story=tuple((label, value) for label, value in item_details(item) if label not in ("compared", "to open")),
+        steps=tuple(split_remedy(item)),
         comparisons=tuple(map(_build_comparison_row, item.comparisons)),
     )
 
@@ -196,7 +203,7 @@ def _describe_override_use(use: OverrideUse, *, read_from_ref: bool) -> str:
             "not used: the dashboard read this override from a local file, and `meshkit-chaos gate check` uses only "
             "overrides on a protected branch"
         )
-    return f"not used: {one_line(use.sentence)}" if use.refusal else "used for this build"
+    return f"not used for the newest build: {one_line(use.sentence)}" if use.refusal else "used for the newest build"
 
 
 def _build_override_row(override: Override, uses: Mapping[str, OverrideUse], *, now: int, read_from_ref: bool) -> OverrideRow:
@@ -204,6 +211,7 @@ def _build_override_row(override: Override, uses: Mapping[str, OverrideUse], *, 
     use = uses.get(override.id)
     return OverrideRow(
         id=one_line(override.id),
+        build=format_build(override.subject),
         scenario=one_line(override.scenario),
         objective=one_line(override.objective),
         accepts=str(override.accept),
@@ -231,12 +239,14 @@ def _build_unlisted_override_row(override: Override, *, now: int) -> OverrideRow
 def render_gate_page(sources: DataSources, page_path: str, parameters: Mapping[str, str]) -> str:
     """Render the Gate page as HTML."""
     del parameters
-    now = sources.clock.wall_ns()
-    overrides = sources.gate_files.overrides()
-    snapshot = sources.decision_snapshot(overrides)
-    known = {one.scenario for one in sources.reader.known()}
-    stored = sources.gate_files.decisions()
+    answer, stored = answer_default_branch(sources), sources.gate_files.decisions()
     view = build_gate_page(
-        snapshot.decision, overrides, sources.gate_log(), now=now, page_path=page_path, known=known, stored=stored
+        answer.decision if answer else None,
+        sources.overrides(),
+        sources.gate_log(),
+        now=sources.clock.wall_ns(),
+        page_path=page_path,
+        known={result.scenario for result in sources.reader.known()},
+        stored=stored,
     )
-    return sources.page("gate.html.j2", page_path=page_path, title="Gate", gate=view, deciding=not snapshot.current)
+    return sources.page("gate.html.j2", page_path=page_path, title="Gate", gate=view)

@@ -9,8 +9,13 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import DataSources
+from meshkit_chaos.dashboard.gate.decision_log import build_entry_row, commit_of_entry
+from meshkit_chaos.dashboard.notification_status.failure_notices import list_unnotified, load_deliveries
+from meshkit_chaos.dashboard.notification_status.page import build_delivery_rows
+from meshkit_chaos.dashboard.release_readiness.answers import answer_for_invocation
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.timeline import is_same_commit
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.shared_labels_and_formats import ENVIRONMENT_STATES, SIMULATED_NOTE, URGENCY
 from meshkit_chaos.text_formatting import format_duration, format_measured_time
@@ -20,8 +25,11 @@ MAX_DETAILED_BYTES: Final = 120_000
 """The maximum total size of the scenarios that are shown with their runs."""
 MAX_BRIEF_BYTES: Final = 110_000
 """The maximum total size of the scenarios that are shown as a single line each."""
+MAX_RELATED: Final = 20
+"""The maximum number of decisions, of notifications and of other invocations that the page links to."""
+
 _LINE_BYTES: Final = 270
-_RUN_BYTES: Final = 490
+_RUN_BYTES: Final = 560
 _OBJECTIVE_BYTES: Final = 390
 """The approximate sizes of the markup, excluding text."""
 
@@ -46,6 +54,7 @@ class RunRow(Struct, frozen=True, kw_only=True):
     environment: str
     seed: int
     invalidated: str
+    faults: tuple[str, ...]
     objectives: tuple[ObjectiveRow, ...]
 
 
@@ -146,6 +155,7 @@ def _build_run_row(run: PastRun, *, page_path: str) -> RunRow:
         environment=run.environment,
         seed=run.seed,
         invalidated=run.invalidated,
+        faults=run.faults,
         objectives=tuple(build_objective_row(one) for one in run.objectives),
     )
 
@@ -171,12 +181,23 @@ def render_invocation_page(sources: DataSources, page_path: str, name: str, para
     found = sources.reader.invocation(name)
     if found is None:
         return None
-    view = build_invocation_page(*found, page_path=page_path)
+    view, build = build_invocation_page(*found, page_path=page_path), sources.builds().of(found[0])
+    commit = found[0].subject.get("commit", "")
+    entries = [entry for entry in sources.log_entries() if entry.kind == "decision"]
+    decisions = [entry for entry in entries if is_same_commit(commit_of_entry(entry), commit)]
+    deliveries = [delivery for delivery in load_deliveries(sources) if name in delivery.action.invocations]
     return sources.page(
         "invocation.html.j2",
         page_path=page_path,
         title=view.sentence,
         invocation=view,
+        answer=answer_for_invocation(sources, found[0]),
+        decisions=[build_entry_row(entry) for entry in decisions[-MAX_RELATED:]],
+        overrides=sources.overrides_for(build),
+        overridden=sources.overridden(found[0]),
+        deliveries=build_delivery_rows(deliveries[:MAX_RELATED]),
+        unnotified=list_unnotified(sources, found[0]),
+        others=build.invocations[1 : MAX_RELATED + 1],
         has_evidence=sources.load_intact_file(page_url_paths.evidence_url(name, page_path="")) is not None,
         evidence=page_url_paths.evidence_url(name, page_path=page_path) if sources.settings.served else "",
         grid=page_url_paths.relative(page_url_paths.GRID, page_path=page_path),

@@ -6,20 +6,18 @@ in any font.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, Literal
 
 from markupsafe import Markup, escape
 
-from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import Latest, VerdictOrMissing
-from meshkit_chaos.dashboard.release_readiness.per_scenario_status import STATUS_LABELS, STATUS_TONES
-from meshkit_chaos.dashboard.release_readiness.readiness_table import Readiness, ReadinessCell
+from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import Latest
+from meshkit_chaos.dashboard.release_readiness.answers import Answer, Row
 from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.shared_labels_and_formats import VERDICT_LABELS, VERDICT_SYMBOLS
 from meshkit_chaos.report.text_escaping import one_line, truncate
-from meshkit_chaos.scenario.owner_and_tag_matching import same_name
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.text_formatting import format_count, format_lower_bound, format_upper_bound
+from meshkit_chaos.text_formatting import format_lower_bound, format_upper_bound
 from meshkit_chaos.trends.display_formats import format_day
 
 CONTENT_TYPE: Final = "image/svg+xml"
@@ -61,55 +59,22 @@ def _time_suffix(result: Latest) -> str:
     return f" in >{format_lower_bound(slowest.lo)}" if slowest.hi is None else f" in ≤{format_upper_bound(slowest.hi)}"
 
 
-def render_module_badge(readiness: Readiness, module: str) -> str:
-    """Render an SVG badge for the status of a module in the newest release."""
-    cell = next((row.cells[0] for row in readiness.rows if same_name(row.module, module) and row.cells), None)
-    return (
-        render_badge(module, UNKNOWN, "not-run")
-        if cell is None
-        else render_badge(module, _status_label(cell), STATUS_TONES[cell.status])
-    )
+def render_module_badge(module: str, worst: Row | None) -> str:
+    return render_badge(module, worst.word.lower(), worst.tone) if worst else render_badge(module, UNKNOWN, "not-run")
 
 
-def _status_label(cell: ReadinessCell) -> str:
-    """Return the lower-case display name of a module's readiness status in a release, such as "passes" or "stale"."""
-    return STATUS_LABELS[cell.status].lower()
+def render_release_badge(release: str, answer: Answer | None) -> str:
+    """Render the gate's decision on the newest build of a release."""
+    return render_badge(release, answer.summary, answer.tone) if answer else render_badge(release, UNKNOWN, "not-run")
 
 
-def render_release_badge(readiness: Readiness, release: str = "", *, gate_closed: bool = False) -> str:
-    """Render an SVG badge that shows whether a release, by default the newest, is ready.
-
-    ``gate_closed`` is true if the gate blocks the newest release.
-    """
-    names = [name for name, _ in readiness.releases]
-    wanted = release or (names[0] if names else "")
-    if wanted not in names or not readiness.rows:
-        return render_badge(wanted or "release", UNKNOWN, "not-run")
-    summary = readiness.summaries[names.index(wanted)]
-    if summary.bad:
-        return render_badge(wanted, f"{format_count(summary.bad, 'scenario')} not passing", "fail")
-    if untested := len(readiness.untested) + len(readiness.watched):
-        return render_badge(wanted, f"{format_count(untested, 'module')} untested", "not-run")
-    if gate_closed and wanted == names[0]:
-        return render_badge(wanted, "the gate is not open", "inconclusive")
-    if summary.nights.unsteady:
-        return render_badge(wanted, summary.words, "inconclusive")
-    return (
-        render_badge(wanted, summary.words, STATUS_TONES["waived"], symbol=_WAIVED_SYMBOL)
-        if summary.waived
-        else render_badge(wanted, "ready", "pass")
-    )
-
-
-def render_badge(label: str, message: str, tone: VerdictOrMissing, *, symbol: str = "") -> str:
-    """Render an SVG badge with a label on the left and a coloured message on the right.
-
-    ``symbol`` replaces the default symbol for the ``tone``.
-    """
-    verdict: VerdictName = "not-run" if tone == "missing" else tone
+def render_badge(label: str, message: str, tone: VerdictName | Literal["waived"]) -> str:
+    """Render a badge with a label on the left and a coloured message on the right."""
+    verdict: VerdictName = "invalid" if tone == "waived" else tone
+    symbol = _WAIVED_SYMBOL if tone == "waived" else VERDICT_SYMBOLS[verdict]
     left, right = (
         truncate(one_line(label), _MAX_TEXT_LENGTH),
-        truncate(f"{symbol or VERDICT_SYMBOLS[verdict]} {one_line(message)}", _MAX_TEXT_LENGTH),
+        truncate(f"{symbol} {one_line(message)}", _MAX_TEXT_LENGTH),
     )
     left_width, right_width = _estimate_width(left), _estimate_width(right)
     total_width = left_width + right_width

@@ -5,19 +5,21 @@ A scenario is *missing* if a newer invocation scheduled it but left no result, o
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Literal
+from typing import Final, Literal
 
 from msgspec import Struct
 
-from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastObjective, PastScenario, ResultQuery
+from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, DataSources
+from meshkit_chaos.history.data_model import PastObjective, PastScenario, ResultQuery
 from meshkit_chaos.history.overview_table_cells import slowness_key
 from meshkit_chaos.history.result_grouping_by_cluster import deciding_result, with_failing_cluster
-from meshkit_chaos.history.timeline import AncestryCheck, committed_results, expand_cell, is_same_build, split_off_late_runs
+from meshkit_chaos.history.timeline import branch_of, committed_results, is_same_build, split_off_late_runs
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
 
 VerdictOrMissing = VerdictName | Literal["missing"]
+
+_SEARCHED_FAILURES: Final = 3
 
 
 class Took(Struct, frozen=True, kw_only=True):
@@ -54,62 +56,77 @@ class Latest(Struct, frozen=True, kw_only=True):
     failed_on_commit: bool = False
 
 
-def load_latest_results(
-    reader: OverviewReader, invocations: Sequence[PastInvocation], is_ancestor: AncestryCheck
-) -> tuple[Latest, ...]:
-    """Return the current status of every scenario in the history, sorted by name.
+class Standing(Struct, frozen=True):
+    """The result that stands for a scenario on a branch, and a ``failure`` of the same build, which no pass clears."""
 
-    ``invocations`` holds the newest invocations, newest first, and determines which scenarios were scheduled.
-    """
-    late = {one.invocation for one in split_off_late_runs(invocations, is_ancestor)[1]}
-    deciding: dict[str, PastScenario | None] = {}
-    for result in reader.results(ResultQuery(newest=1)):
+    latest: PastScenario
+    failure: PastScenario | None
+
+    @property
+    def worst(self) -> PastScenario:
+        return self.latest if self.latest.verdict == "fail" else self.failure or self.latest
+
+
+def load_standing_results(sources: DataSources, branch: str) -> dict[str, Standing]:
+    """Return the standing result of each scenario that has a valid result on a branch."""
+    return sources.cache.get(("standing", branch), lambda: _load_standing_results(sources, branch))
+
+
+def _load_standing_results(sources: DataSources, branch: str) -> dict[str, Standing]:
+    recent = sources.builds().on_branch(branch)[:GRID_COLUMNS]
+    late = {past.invocation for past in split_off_late_runs(recent, sources.is_ancestor)[1]}
+    failures: dict[str, list[PastScenario]] = {}
+    for failure in sources.results_on(branch, ResultQuery(verdicts=("fail",), newest=_SEARCHED_FAILURES)):
+        failures.setdefault(failure.scenario, []).append(failure)
+    found = {}
+    for result in sources.results_on(branch, ResultQuery(newest=1)):
         may_not_count = result.invocation in late or result.context.is_experiment or result.verdict not in ("pass", "fail")
-        current = deciding_result(_load_committed(reader, result.scenario, is_ancestor) if may_not_count else ()) or result
-        deciding[result.scenario] = deciding_result(with_failing_cluster(reader, [current]))
-    passes = reader.results(ResultQuery(verdicts=("pass",), newest=1))
-    passed = {one.scenario: _time_of_last_pass(reader, one, is_ancestor) for one in passes}
-    announced: dict[str, int] = {}
-    for past in invocations:
-        announced |= {name: past.at for name in past.announced if name not in announced}
-    subjects = {one.invocation: one.subject for one in invocations}
-    cells = reader.cells(list(subjects))
-    with_result = {(cell.invocation, cell.scenario) for cell in cells}
-    failed = {
-        cell.scenario
-        for cell in cells
-        if cell.verdict == "fail" and cell.counts and not cell.is_experiment and (standing := deciding.get(cell.scenario))
-        if is_same_build(expand_cell(cell, subjects[cell.invocation]), standing)
-    }
+        current = deciding_result(_load_committed(sources, branch, result.scenario) if may_not_count else ()) or result
+        latest = deciding_result(with_failing_cluster(sources.reader, [current])) or current
+        own = (failure for failure in failures.get(result.scenario, ()) if not failure.context.is_experiment)
+        found[result.scenario] = Standing(latest, next((failure for failure in own if is_same_build(failure, latest)), None))
+    return found
+
+
+def load_latest_results(sources: DataSources) -> tuple[Latest, ...]:
+    """Return every scenario's status on the default branch, sorted by name. If it never ran there, another branch stands in."""
+    builds, known = sources.builds(), {result.scenario: result for result in sources.reader.known()}
+    standing = load_standing_results(sources, builds.branch)
+    if known.keys() - standing.keys():
+        standing = {
+            result.scenario: Standing(result, None) for result in sources.reader.results(ResultQuery(newest=1))
+        } | standing
+    passes = sources.results_on(builds.branch, ResultQuery(verdicts=("pass",), newest=1))
+    passed = {result.scenario: _time_of_last_pass(sources, result) for result in passes}
+    invocations = builds.on_branch(builds.branch)[:GRID_COLUMNS]
+    announced = {name: past.at for past in reversed(invocations) for name in past.announced}
     newest = {(past.invocation, name) for past in invocations for name in past.announced if past.at == announced[name]}
-    lost = {name for _, name in newest - with_result}
-    known = {one.scenario: one for one in reader.known()}
+    cells = sources.reader.cells(sorted({invocation for invocation, _ in newest}))
+    lost = {name for _, name in newest - {(cell.invocation, cell.scenario) for cell in cells}}
     return tuple(
-        _build_status(name, known.get(name), deciding.get(name), passed.get(name), lost=name in lost, failed=name in failed)
+        _build_status(name, known.get(name), standing.get(name), passed.get(name), lost=name in lost)
         for name in sorted({*known, *announced})
     )
 
 
-def _load_committed(reader: OverviewReader, scenario: str, is_ancestor: AncestryCheck) -> list[PastScenario]:
-    """Load a scenario's results in the order in which its page considers them."""
-    return committed_results(reader.results(ResultQuery(scenarios=(scenario,), newest=SCENARIO_RESULTS)), is_ancestor)
+def _load_committed(sources: DataSources, branch: str, scenario: str) -> list[PastScenario]:
+    results = sources.results_on(branch, ResultQuery(scenarios=(scenario,), newest=SCENARIO_RESULTS))
+    return committed_results(results, sources.is_ancestor)
 
 
-def _time_of_last_pass(reader: OverviewReader, newest_pass: PastScenario, is_ancestor: AncestryCheck) -> int | None:
-    """Return the time of a scenario's last pass. An experiment counts only if the scenario has no other results."""
-    committed = _load_committed(reader, newest_pass.scenario, is_ancestor) if newest_pass.context.is_experiment else ()
-    return max((one.at for one in committed if one.verdict == "pass"), default=None) if committed else newest_pass.at
+def _time_of_last_pass(sources: DataSources, newest_pass: PastScenario) -> int | None:
+    """An experiment counts only if the scenario has no other results."""
+    branch, is_experiment = branch_of(newest_pass), newest_pass.context.is_experiment
+    committed = _load_committed(sources, branch, newest_pass.scenario) if is_experiment else ()
+    return max((result.at for result in committed if result.verdict == "pass"), default=None) if committed else newest_pass.at
 
 
 def _build_status(
-    name: str, latest: PastScenario | None, result: PastScenario | None, passed_at: int | None, *, lost: bool, failed: bool
+    name: str, known: PastScenario | None, standing: Standing | None, passed_at: int | None, *, lost: bool
 ) -> Latest:
-    """Build the current status of one scenario from the ``result`` that determines it and the time of its last pass.
-
-    ``latest`` is its newest result, valid or not. ``lost`` is true if the newest invocation that scheduled the scenario left no
-    result.
-    """
-    newest = result or latest
+    """``known`` is the newest result, valid or not. ``lost``: the scenario's newest invocation has no result for it."""
+    result = standing.latest if standing else None
+    newest = result or known
     return Latest(
         scenario=name,
         title=newest.title if newest else "",
@@ -122,7 +139,7 @@ def _build_status(
         passed=passed_at,
         flaky=result.flaky if result else False,
         took=_slowest_times(result) if result and not lost else (),
-        failed_on_commit=failed,
+        failed_on_commit=standing is not None and standing.failure is not None,
     )
 
 

@@ -1,4 +1,4 @@
-"""Produces metrics and badges from the same data sources as the pages, so that they agree. It never writes."""
+"""Produces metrics and badges from the same answers as the pages."""
 
 from __future__ import annotations
 
@@ -6,90 +6,86 @@ from collections import Counter
 from collections.abc import Iterator
 
 from meshkit_chaos import __version__
+from meshkit_chaos.dashboard.builds import label_of
 from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, RECENT_DELIVERIES, DataSources
 from meshkit_chaos.dashboard.monitoring.badges import render_module_badge, render_release_badge, render_scenario_badge
 from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import Latest, load_latest_results
 from meshkit_chaos.dashboard.monitoring.prometheus_exposition import MetricValues, render_exposition
-from meshkit_chaos.dashboard.release_readiness.page import load_readiness
-from meshkit_chaos.dashboard.release_readiness.readiness_table import Readiness
+from meshkit_chaos.dashboard.release_readiness.answers import Answer, Row, answer_default_branch, answer_releases
 from meshkit_chaos.dashboard.shared.page_url_paths import decode_name, encode_name, resolve_name
+from meshkit_chaos.scenario.owner_and_tag_matching import same_name
 
 
 class StatusFeeds:
-    """The provider of Prometheus metrics and SVG badges for one history."""
+    """The Prometheus metrics and SVG badges of one history. They cover the default branch."""
 
     def __init__(self, sources: DataSources) -> None:
         self._sources = sources
 
     def latest_results(self) -> tuple[Latest, ...]:
-        """Return the latest result of each scenario."""
-        return load_latest_results(self._sources.reader, self._sources.reader.newest(GRID_COLUMNS), self._sources.is_ancestor)
+        return self._sources.cache.get("latest", lambda: load_latest_results(self._sources))
 
     def metrics(self) -> str:
         """Render all metrics in the Prometheus text format."""
-        invocations = self._sources.reader.newest(GRID_COLUMNS)
-        policy, decision = self._sources.settings.policy, self._sources.decision()
+        sources, answer = self._sources, answer_default_branch(self._sources)
+        invocations, policy = sources.reader.newest(GRID_COLUMNS), sources.settings.policy
         return render_exposition(
             MetricValues(
                 version=__version__,
                 newest=invocations[0].at if invocations else None,
-                scenarios=load_latest_results(self._sources.reader, invocations, self._sources.is_ancestor),
-                environments=self._sources.environments(),
-                readiness=load_readiness(self._sources),
-                nights=self._sources.nights(invocations) if policy is not None and policy.nightly is not None else None,
-                gate_open=decision.open if decision is not None else None,
-                deliveries=dict(Counter(one.display_state for one in self._sources.deliveries(RECENT_DELIVERIES))),
+                scenarios=self.latest_results(),
+                environments=sources.environments(),
+                answer=answer,
+                release=self._release_of(answer),
+                nights=sources.nights(invocations) if policy is not None and policy.nightly is not None else None,
+                deliveries=dict(Counter(delivery.display_state for delivery in sources.deliveries(RECENT_DELIVERIES))),
             )
         )
 
     def render_badge_at(self, path: str) -> str | None:
-        """Render the SVG badge at a path, or return None if the path does not name a badge.
-
-        The valid paths are ``scenario/NAME.svg``, ``module/NAME.svg``, ``release/NAME.svg`` and ``release.svg``.
-        """
+        """Render ``scenario/NAME.svg``, ``module/NAME.svg``, ``release/NAME.svg`` or ``release.svg``, or return None."""
         folder, _, file = path.rpartition("/")
         name, dot, extension = file.rpartition(".")
         if not dot or extension != "svg" or not name:
             return None
         match folder:
             case "" if name == "release":
-                ready = load_readiness(self._sources)
-                return render_release_badge(ready, gate_closed=self._is_gate_closed(ready))
+                answer = answer_default_branch(self._sources)
+                return render_release_badge(self._release_of(answer) or "release", answer)
             case "release":
-                ready = load_readiness(self._sources)
-                return render_release_badge(
-                    ready,
-                    resolve_name(name, (release for release, _ in ready.releases)),
-                    gate_closed=self._is_gate_closed(ready),
-                )
+                release = resolve_name(name, self._releases())
+                return render_release_badge(release, self._releases().get(release))
             case "module":
-                ready = load_readiness(self._sources)
-                return render_module_badge(ready, resolve_name(name, (row.module for row in ready.rows)))
+                module, rows = resolve_name(name, self._modules()), self._modules()
+                return render_module_badge(module, next((rows[key] for key in rows if same_name(key, module)), None))
             case "scenario":
-                return self._render_scenario_badge(decode_name(name))
+                latest = {result.scenario: result for result in self.latest_results()}
+                scenario = decode_name(name) if decode_name(name) in latest else resolve_name(name, latest)
+                return self._render_scenario_badge(scenario, latest.get(scenario))
             case _:
                 return None
 
-    def _is_gate_closed(self, ready: Readiness) -> bool:
-        """Return whether the gate is closed for the newest release. With a policy, it is closed until a decision opens it."""
-        snapshot = self._sources.release_decision(ready.labelled, self._sources.decision_snapshot())
-        decision = snapshot.decision if snapshot.current else None
-        return self._sources.settings.policy is not None and (decision is None or not decision.open)
-
-    def _render_scenario_badge(self, name: str) -> str:
-        """Render the SVG status badge for the newest result of the scenario ``name``."""
-        result = next((result for result in self.latest_results() if result.scenario == name), None)
-        return render_scenario_badge(result, name=name, now=self._sources.clock.wall_ns(), max_age=self._sources.max_age())
-
     def render_all_badges(self) -> Iterator[tuple[str, str]]:
         """Yield the path and SVG text of every badge, for a static export."""
-        ready, now, max_age = load_readiness(self._sources), self._sources.clock.wall_ns(), self._sources.max_age()
-        closed = self._is_gate_closed(ready)
-        yield "badge/release.svg", render_release_badge(ready, gate_closed=closed)
-        for release, _ in ready.releases:
-            yield f"badge/release/{encode_name(release)}.svg", render_release_badge(ready, release, gate_closed=closed)
-        for row in ready.rows:
-            yield f"badge/module/{encode_name(row.module)}.svg", render_module_badge(ready, row.module)
+        yield "badge/release.svg", self.render_badge_at("release.svg") or ""
+        for name, answer in self._releases().items():
+            yield f"badge/release/{encode_name(name)}.svg", render_release_badge(name, answer)
+        for name, row in self._modules().items():
+            yield f"badge/module/{encode_name(name)}.svg", render_module_badge(name, row)
         for result in self.latest_results():
-            text = render_scenario_badge(result, name=result.scenario, now=now, max_age=max_age)
-            yield f"badge/scenario/{encode_name(result.scenario)}.svg", text
+            yield f"badge/scenario/{encode_name(result.scenario)}.svg", self._render_scenario_badge(result.scenario, result)
+
+    def _render_scenario_badge(self, name: str, result: Latest | None) -> str:
+        return render_scenario_badge(result, name=name, now=self._sources.clock.wall_ns(), max_age=self._sources.max_age())
+
+    def _release_of(self, answer: Answer | None) -> str:
+        if answer is None:
+            return ""
+        return label_of(answer.build.invocations[0], self._sources.builds().release_key) or answer.name
+
+    def _releases(self) -> dict[str, Answer]:
+        return {answer.name: answer for answer in answer_releases(self._sources, self._sources.builds().release_key)}
+
+    def _modules(self) -> dict[str, Row]:
+        answer = answer_default_branch(self._sources)
+        return answer.modules() if answer else {}

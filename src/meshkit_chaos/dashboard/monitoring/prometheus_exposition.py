@@ -12,8 +12,7 @@ from typing import Final, get_args
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import Latest
-from meshkit_chaos.dashboard.release_readiness.per_scenario_status import WORST_FIRST
-from meshkit_chaos.dashboard.release_readiness.readiness_table import Readiness
+from meshkit_chaos.dashboard.release_readiness.answers import WORST_FIRST, Answer
 from meshkit_chaos.dashboard.shared.dirty_environment_warnings import EnvironmentClassState
 from meshkit_chaos.dashboard.shared.night_columns import NightColumn
 from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, VerdictName
@@ -28,16 +27,16 @@ _Sample = tuple[dict[str, str], float]
 class MetricValues(Struct, frozen=True, kw_only=True):
     """The input values for all Prometheus metrics.
 
-    ``nights`` is None if there is no schedule, and ``gate_open`` is None if the gate has made no decision.
+    ``nights`` is None if there is no schedule. ``answer`` is about the default branch, which builds ``release``.
     """
 
     version: str
     newest: int | None
     scenarios: tuple[Latest, ...]
     environments: tuple[EnvironmentClassState, ...]
-    readiness: Readiness
+    answer: Answer | None
+    release: str
     nights: tuple[NightColumn, ...] | None = None
-    gate_open: bool | None = None
     deliveries: dict[DisplayState, int] = {}
 
 
@@ -73,7 +72,8 @@ def _metric_families(values: MetricValues) -> Iterable[_Family]:
             for state in get_args(EnvironmentName)
         ],
     )
-    yield from _release_families(values.readiness)
+    if values.answer is not None:
+        yield from _release_families(values.answer, values.release)
     if values.nights is not None:
         yield (
             "nights_missed",
@@ -86,8 +86,6 @@ def _metric_families(values: MetricValues) -> Iterable[_Family]:
             "1 if the last scheduled nightly run did not take place within its grace period.",
             [({}, overdue)],
         )
-    if values.gate_open is not None:
-        yield "gate_open", "1 if the gate is open for the newest build.", [({}, values.gate_open)]
     yield (
         "deliveries_recent",
         "The number of recent messages and tickets, by delivery state.",
@@ -153,24 +151,24 @@ def _flaky_samples(scenarios: Sequence[Latest]) -> list[_Sample]:
     return [({"scenario": one.scenario}, one.flaky) for one in scenarios if one.at is not None]
 
 
-def _release_families(readiness: Readiness) -> Iterable[_Family]:
-    """Yield the name, help text and samples of the metrics about the readiness of the newest release."""
-    newest = readiness.releases[0][0] if readiness.releases else ""
+def _release_families(answer: Answer, release: str) -> Iterable[_Family]:
     yield (
         "module_standing",
         "1 for the status of each module in the newest release.",
         [
-            ({"module": row.module, "release": newest, "standing": status}, row.cells[0].status == status)
-            for row in readiness.rows
+            ({"module": module, "release": release, "standing": status}, row.status == status)
+            for module, row in answer.modules().items()
             for status in WORST_FIRST
-            if row.cells
         ],
     )
+    blocking = [row for row in (answer.blocking if answer.decision else answer.not_passing) if row.scenario]
     yield (
         "release_blocking_scenarios",
-        "The number of scenarios without a valid pass in the newest release.",
-        [({"release": newest}, len(readiness.blocking))] if newest and readiness.rows else [],
+        "The number of scenarios that block the newest release. Without a gate, the number that do not pass.",
+        [({"release": release}, len(blocking))],
     )
+    if answer.decision is not None:
+        yield "gate_open", "1 if the gate is open for the newest build.", [({}, answer.decision.open)]
 
 
 def _count_missed(nights: Sequence[NightColumn]) -> int:

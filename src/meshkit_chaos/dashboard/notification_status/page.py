@@ -10,9 +10,16 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from markupsafe import escape
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.dashboard.data_sources import DataSources
+from meshkit_chaos.dashboard.notification_status.failure_notices import (
+    NEWEST_DELIVERIES,
+    find_unnotified_failures,
+    load_deliveries,
+    ticket_name,
+    web_link,
+)
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.pagination import MAX_PAGE_BYTES, paginate_rows
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
@@ -20,9 +27,6 @@ from meshkit_chaos.notify.delivery_types import OPEN_STATES, Delivery, DisplaySt
 from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.text_formatting import format_count
 from meshkit_chaos.trends.display_formats import format_minute
-
-NEWEST_DELIVERIES: Final = 1500
-"""The number of newest deliveries that are listed. Older deliveries are added if they are unresolved."""
 
 _TONES: Final[dict[DisplayState, VerdictName]] = {
     "pending": "not-run",
@@ -67,6 +71,8 @@ class DeliveryRow(Struct, frozen=True, kw_only=True):
     error: str
     attempts: int
     key: str = ""
+    ticket: str = ""
+    held_until: str = ""
 
     @property
     def settled(self) -> bool:
@@ -76,13 +82,8 @@ class DeliveryRow(Struct, frozen=True, kw_only=True):
     @property
     def size(self) -> int:
         """The approximate size of the row on the page, in bytes."""
-        texts = (self.title, self.search, self.reason, self.error, self.href, self.key)
+        texts = (self.title, self.channel, self.reason, self.error, self.href, self.key)
         return _ROW_MARKUP_BYTES + sum(len(escape(one).encode("utf-8", "replace")) for one in texts)
-
-    @property
-    def search(self) -> str:
-        """The text that the page's filter box matches against."""
-        return " ".join((self.channel, self.occasion, self.title, self.state, self.did, self.when)).lower()
 
 
 class ChannelSummary(Struct, frozen=True, kw_only=True):
@@ -168,9 +169,9 @@ def _is_awaiting_retry(delivery: Delivery) -> bool:
     return delivery.display_state == "pending" and delivery.attempts > 0
 
 
-def _urgency_key(delivery: Delivery) -> tuple[bool, bool]:
+def _urgency_key(delivery: Delivery) -> tuple[bool, bool, int]:
     """Return a sort key that puts deliveries that need attention first, followed by deliveries awaiting a retry."""
-    return delivery.display_state not in _NEEDS_ATTENTION, not _is_awaiting_retry(delivery)
+    return delivery.display_state not in _NEEDS_ATTENTION, not _is_awaiting_retry(delivery), -delivery.action.at
 
 
 def _summarize_channels(deliveries: Sequence[Delivery]) -> tuple[ChannelSummary, ...]:
@@ -188,30 +189,27 @@ def _summarize_channel(name: str, deliveries: Sequence[Delivery]) -> ChannelSumm
     tones = {_TONES[state] for state in count}
     return ChannelSummary(
         channel=one_line(name),
-        newest=f"{format_count(len(deliveries), 'message')}, the newest {_format_delivery_time(deliveries[0])}",
+        newest=f"{format_count(len(deliveries), 'message')}, the newest {format_minute(deliveries[0].action.at)}",
         counts=tuple((state, _TONES[state], count[state]) for state in STATE_MEANINGS if count[state]),
         tone=next((tone for tone in ("fail", "inconclusive") if tone in tones), "pass" if "pass" in tones else "not-run"),
     )
 
 
-def _format_delivery_time(delivery: Delivery) -> str:
-    """Format the time at which a delivery reached its final state, or else the time of its notification."""
-    return format_minute(delivery.settled_at if delivery.settled_at is not None else delivery.action.at)
-
-
 def _build_row(delivery: Delivery) -> DeliveryRow:
     """Build the table row for one delivery, with its texts sanitized and truncated."""
     receipt = delivery.receipt
-    url = receipt.url if receipt is not None else ""
+    is_held = delivery.state == "pending" and delivery.action.not_before > delivery.action.at
     return DeliveryRow(
-        when=_format_delivery_time(delivery),
+        when=format_minute(delivery.action.at),
         channel=one_line(delivery.action.channel),
         occasion=delivery.action.occasion,
         title=truncate(one_line(delivery.action.message.title), 160),
         state=delivery.display_state,
         tone=_TONES[delivery.display_state],
         did=one_line(_describe_receipt(delivery.display_state, receipt)) if receipt is not None else "",
-        href=url if url.startswith(("https://", "http://")) else "",
+        href=web_link(delivery),
+        ticket=one_line(ticket_name(delivery)),
+        held_until=format_minute(delivery.action.not_before) if is_held else "",
         reason=one_line(delivery.action.reason),
         error=truncate(one_line(delivery.error), 300),
         attempts=delivery.attempts,
@@ -254,8 +252,11 @@ def render_all_deliveries_subpages(sources: DataSources) -> Iterator[tuple[str, 
 
 def _render_part(sources: DataSources, page_path: str, part: int) -> str | None:
     """Render page number ``part`` of the deliveries as HTML, or return None if there is no such page."""
-    recent = sources.deliveries(NEWEST_DELIVERIES)
+    recent, unnotified = load_deliveries(sources), list(find_unnotified_failures(sources))
     view = build_deliveries_page(recent, part=part)
+    if count := sum(len(scenarios) for _, scenarios in unnotified):
+        others = "" if view.tone == "pass" else f"; {view.sentence}"
+        view = structs.replace(view, sentence=f"nobody was notified of {format_count(count, 'failure')}{others}", tone="fail")
     if part > view.parts:
         return None
     numbers = range(1, view.parts + 1) if view.parts > 1 else ()
@@ -265,7 +266,7 @@ def _render_part(sources: DataSources, page_path: str, part: int) -> str | None:
         title="Deliveries" if part == 1 else f"Deliveries, part {part}",
         deliveries=view,
         part=part,
-        served=sources.settings.served,
+        unnotified=unnotified if part == 1 else (),
         search=page_url_paths.relative(page_url_paths.SEARCH, page_path=page_path),
         numbered=[
             (number, page_url_paths.relative(page_url_paths.deliveries_page(number), page_path=page_path)) for number in numbers

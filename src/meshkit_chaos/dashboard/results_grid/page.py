@@ -13,7 +13,6 @@ from urllib.parse import urlencode
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, DataSources
-from meshkit_chaos.dashboard.gate.page import find_waived_scenarios
 from meshkit_chaos.dashboard.results_grid.results_table import Grid, build_grid
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.dashboard.shared.dirty_environment_warnings import build_environment_warnings
@@ -83,7 +82,7 @@ def _render_part(sources: DataSources, page_path: str, before: int | None, part:
         cells,
         sources.reader.known(),
         page_path=page_path,
-        waived=find_waived_scenarios(sources.log_entries()),
+        waived={(past.invocation, scenario) for past in invocations for scenario in sources.overridden(past)},
         part=part,
         query=query,
     )
@@ -94,7 +93,6 @@ def _render_part(sources: DataSources, page_path: str, before: int | None, part:
         page_path=page_path,
         title="Grid" if before is None else f"Grid up to {format_day(columns[0].at)}",
         grid=table,
-        served=sources.settings.served,
         action=page_url_paths.relative(page_url_paths.GRID, page_path=page_path),
         search=page_url_paths.relative(page_url_paths.SEARCH, page_path=page_path),
         before=before,

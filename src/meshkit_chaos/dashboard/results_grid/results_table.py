@@ -21,7 +21,7 @@ from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.report.shared_labels_and_formats import URGENCY, VERDICT_LABELS
 from meshkit_chaos.scenario.owner_and_tag_matching import name_key
-from meshkit_chaos.trends.display_formats import format_day, format_time_bound, format_time_suffix, short_subject_name
+from meshkit_chaos.trends.display_formats import format_day, format_time_bound, format_time_suffix, short_build_name
 from meshkit_chaos.trends.results_by_branch import format_branch_name
 
 CellStatus = VerdictName | Literal["missing", "gap", "none"]
@@ -48,14 +48,26 @@ class GridCell(Struct, frozen=True, kw_only=True, gc=False):
     waived: bool = False
 
     @property
+    def flags(self) -> list[str]:
+        shown = {
+            "flaky": self.flaky,
+            "overridden": self.waived,
+            "marked invalid": self.set_aside,
+            "edited files": self.experiment,
+        }
+        return [flag for flag, is_set in shown.items() if is_set]
+
+    @property
     def label(self) -> str:
         """The label for screen readers: the visible text, followed by the full description."""
-        flags = ("flaky",) * self.flaky + ("waived",) * self.waived
-        return "; ".join(filter(None, (" ".join((*flags, self.time)).strip(), self.words)))
+        return "; ".join(filter(None, (" ".join((*self.flags, self.time)).strip(), self.words)))
 
 
 class GridRow(Struct, frozen=True, kw_only=True):
-    """A grid row: one scenario and its cells. ``href`` is empty for a scenario without results, which has no page."""
+    """A grid row: one scenario and its cells. ``href`` is empty for a scenario without results, which has no page.
+
+    ``search`` is the text that a filter matches, in the browser and on the server.
+    """
 
     scenario: str
     title: str
@@ -65,11 +77,7 @@ class GridRow(Struct, frozen=True, kw_only=True):
     modules: tuple[str, ...]
     newest: CellStatus
     cells: tuple[GridCell, ...]
-
-    @property
-    def search(self) -> str:
-        """The text that the page's filter box matches against."""
-        return " ".join((self.scenario, self.title, self.owner, self.severity, self.newest, *self.modules)).lower()
+    search: str
 
 
 class GridColumn(Struct, frozen=True, kw_only=True):
@@ -127,7 +135,7 @@ def build_grid(
     """Build one page of the table of scenarios by nightly run, with failing scenarios first.
 
     ``known`` holds the newest result of every scenario, for its title and owner. ``page_path`` is the path of the page that
-    links are relative to. ``waived`` holds the commits and scenarios whose failures the gate waived. ``part`` selects the page
+    links are relative to. ``waived`` holds the invocations and scenarios that an override covers. ``part`` selects the page
     of rows, and only rows that contain all words of ``query`` are included.
     """
     names = {one.scenario: one for one in known}
@@ -144,10 +152,14 @@ def build_grid(
         if cell.simulated:
             simulated.add(column[cell.invocation])
     terms = name_key(query).split()
+
+    def build_row(name: str) -> GridRow:
+        return _build_row(name, names.get(name), nights, cells_by_scenario[name], page_path=page_path, waived=waived)
+
     order = sorted(
         (_row_sort_key(name, row, names.get(name)), name)
         for name, row in cells_by_scenario.items()
-        if not terms or all(word in _build_search_text(name, names.get(name), _newest_status(row)) for word in terms)
+        if not terms or all(map(build_row(name).search.__contains__, terms))
     )
     pages = paginate_rows([_estimate_row_bytes(name, names.get(name), len(nights)) for _, name in order])
     shown = order[pages[part - 1]] if 0 < part <= len(pages) else []
@@ -160,10 +172,7 @@ def build_grid(
             structs.replace(one, branch=branch if branch != one.subject else "", environment=cluster or class_label)
             for one, branch, class_label, cluster in zip(columns, branches, class_labels, clusters, strict=True)
         ),
-        rows=tuple(
-            _build_row(name, names.get(name), nights, cells_by_scenario[name], page_path=page_path, waived=waived)
-            for _, name in shown
-        ),
+        rows=tuple(build_row(name) for _, name in shown),
         scenarios=len(order),
         part=part,
         parts=len(pages),
@@ -204,18 +213,22 @@ def _cell_status(results: Sequence[ResultCell]) -> CellStatus:
 
 def _worst_result(results: Sequence[ResultCell]) -> ResultCell:
     """Return the result with the worst verdict, from at least one result."""
-    return results[0] if len(results) == 1 else min(results, key=lambda cell: URGENCY[cell.verdict])
+    return results[0] if len(results) == 1 else min(results, key=lambda cell: _RANK[cell.verdict])
 
 
-def _build_search_text(name: str, latest: PastScenario | None, newest: CellStatus) -> str:
-    """Return the normalized text of a scenario's row that search words are matched against."""
-    details = (latest.title, latest.owner, latest.severity, *latest.modules) if latest is not None else ()
-    return name_key(" ".join((name, newest, *details)))
+def _build_search_text(name: str, latest: PastScenario | None, cells: Sequence[GridCell] = ()) -> str:
+    """Return a row's names, and every word that its cells show."""
+    details = (latest.title, latest.owner, latest.severity, *latest.modules, *latest.tags) if latest is not None else ()
+    shown = dict.fromkeys(word for cell in cells for word in (_STATUS_WORDS.get(cell.shown, cell.shown), *cell.flags))
+    return name_key(" ".join((name, *details, *shown)))
+
+
+_STATUS_WORDS: Final = {"gap": "did not run missed", "none": "", "not-run": "not run", "fail": "failed", "pass": "passed"}
 
 
 def _estimate_row_bytes(name: str, latest: PastScenario | None, columns: int) -> int:
     """Estimate the size of a scenario's row in the HTML page, in bytes."""
-    heading = 3 * len(_build_search_text(name, latest, "inconclusive").encode(errors="replace"))
+    heading = 3 * len(_build_search_text(name, latest).encode(errors="replace"))
     return 400 + heading + columns * (_CELL_BYTES + len(encode_name(name)))
 
 
@@ -233,12 +246,9 @@ def _build_row(
     waived: AbstractSet[tuple[str, str]],
 ) -> GridRow:
     """Build the grid row of one scenario, marking the cells whose failures the gate waived."""
-    plain_cells = (
-        _build_cell(name, night, by_column.get(index, ()), page_path=page_path) for index, night in enumerate(nights)
-    )
     cells = tuple(
-        structs.replace(cell, waived=(night.subject.get("commit", ""), name) in waived and cell.shown not in ("pass", "none"))
-        for cell, night in zip(plain_cells, nights, strict=True)
+        _build_cell(name, night, by_column.get(index, ()), page_path=page_path, waived=waived)
+        for index, night in enumerate(nights)
     )
     return GridRow(
         scenario=name,
@@ -249,10 +259,13 @@ def _build_row(
         modules=latest.modules if latest else (),
         newest=_newest_status(by_column),
         cells=cells,
+        search=_build_search_text(name, latest, cells),
     )
 
 
-def _build_cell(name: str, night: NightColumn, results: Sequence[ResultCell], *, page_path: str) -> GridCell:
+def _build_cell(
+    name: str, night: NightColumn, results: Sequence[ResultCell], *, page_path: str, waived: AbstractSet[tuple[str, str]]
+) -> GridCell:
     """Build the grid cell of one scenario in one nightly run, from the worst of its results."""
     if night.missing:
         missed = "the nightly run" if night.missed < 2 else f"{night.missed} nightly runs up to this date"
@@ -278,6 +291,7 @@ def _build_cell(name: str, night: NightColumn, results: Sequence[ResultCell], *,
         flaky=worst.flaky,
         set_aside=not worst.counts,
         experiment=worst.is_experiment,
+        waived=worst.verdict != "pass" and (worst.invocation, name) in waived,
     )
 
 
@@ -289,7 +303,7 @@ def _build_column(night: NightColumn, *, simulated: bool, page_path: str) -> Gri
         else ""
     )
     gap_text = "did not run" if night.missed < 2 else f"{night.missed} nightly runs missed"
-    subject = short_subject_name(night.subject)
+    subject = short_build_name(night.subject)
     return GridColumn(
         day=format_day(night.at), subject=subject, href=href, missing=night.missing, said=gap_text, simulated=simulated
     )

@@ -58,6 +58,7 @@ class RunPage(Struct, frozen=True, kw_only=True):
     verdict: str
     subject: tuple[tuple[str, str], ...]
     invalidated: str
+    faults: tuple[str, ...]
     view: RunView | None
     missing: str
     objectives: tuple[ObjectiveRow, ...]
@@ -96,6 +97,7 @@ def build_run_page(
         verdict=run.verdict,
         subject=tuple(sorted(result.subject.items())),
         invalidated=run.invalidated,
+        faults=run.faults,
         view=_build_run_view(*found) if found is not None else None,
         missing="The evidence of this run is not available" + (f": {missing}" if missing else "."),
         objectives=tuple(map(build_objective_row, run.objectives)),
@@ -191,8 +193,17 @@ def _render_loaded_run(
     logs = (
         page_url_paths.logs_url(result.invocation, page_path=page_path) if downloadable and member_logs[0] is not None else ""
     )
+    found = sources.reader.invocation(result.invocation) if run.verdict != "pass" and sources.overrides().entries else None
+    used = sources.overridden(found[0]).get(result.scenario, ()) if found else ()
     return sources.page(
-        "run.html.j2", page_path=page_path, title=view.title, page=view, ask=what_if_url, evidence=evidence, logs_href=logs
+        "run.html.j2",
+        overrides=[override for override in sources.overrides().entries if override.id in used],
+        page_path=page_path,
+        title=view.title,
+        page=view,
+        ask=what_if_url,
+        evidence=evidence,
+        logs_href=logs,
     )
 
 

@@ -65,9 +65,9 @@ def _delivery_events(deliveries: Iterable[Delivery], names: frozenset[str]) -> I
         (row,) = build_delivery_rows([delivery])
         state = f"{row.state}: {row.did}" if row.did else row.state
         yield ScenarioEvent(
-            at=delivery.settled_at if delivery.settled_at is not None else delivery.action.at,
+            at=delivery.action.at,
             when=row.when,
-            kind="ticket" if delivery.action.ticket is not None else "message",
+            kind=f"ticket {row.ticket}" if row.ticket else "message",
             tone=row.tone,
             title=row.title,
             detail=f"{row.channel}, {row.occasion}; {state}; {row.reason}",

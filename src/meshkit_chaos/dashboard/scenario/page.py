@@ -11,14 +11,20 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.data_sources import RECENT_DELIVERIES, DataSources
+from meshkit_chaos.dashboard.data_sources import DataSources
+from meshkit_chaos.dashboard.gate.decision_log import branch_of_entry
+from meshkit_chaos.dashboard.notification_status.failure_notices import load_deliveries
+from meshkit_chaos.dashboard.release_readiness.answers import answer_branches
+from meshkit_chaos.dashboard.release_readiness.row_details import load_row_details
 from meshkit_chaos.dashboard.scenario.view_model import ScenarioContext, ScenarioPage, build_scenario_page
 from meshkit_chaos.dashboard.scenario.whole_history import WholeHistory, build_whole_history
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
+from meshkit_chaos.history.in_memory import newest_of_each
 from meshkit_chaos.history.overview_table_cells import summarise_as_cell
 from meshkit_chaos.history.result_grouping_by_cluster import with_failing_cluster
 from meshkit_chaos.history.scenario_renames import current_ids, without_renames
+from meshkit_chaos.history.timeline import branch_of, short_branch
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.trends.display_formats import format_minute, format_time_suffix, short_subject_name
 from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
@@ -30,21 +36,25 @@ OLDER_PER_PAGE: Final = 200
 def render_scenario_page(sources: DataSources, page_path: str, name: str, parameters: Mapping[str, str]) -> str | None:
     """Render the page of the scenario ``name`` as HTML, or return None if it has no results."""
     del parameters
-    results = sources.reader.results(ResultQuery(scenarios=(name,), newest=SCENARIO_RESULTS, invalidated=True))
+    query = ResultQuery(scenarios=(name,), newest=SCENARIO_RESULTS, invalidated=True)
+    results = sources.reader.results(query)
     if not results:
         return None
-    view = build_scenario_page(
-        with_failing_cluster(sources.reader, results), page_path=page_path, context=load_scenario_context(sources)
-    )
-    older_href = link_to_older_results(results, page_size=SCENARIO_RESULTS, page_path=page_path)
-    served = sources.settings.served
+    context, table = load_scenario_context(sources, name, results), results
+    if any(branch_of(result) != context.branch for result in results):
+        both = {result.invocation: result for result in (*results, *sources.results_on(context.branch, query))}
+        results = newest_of_each(both.values(), None)
+    on_branch = [result for result in results if branch_of(result) == context.branch]
+    hidden = [result for result in with_failing_cluster(sources.reader, on_branch) if result not in on_branch]
+    view = build_scenario_page(newest_of_each((*results, *hidden), None), table=table, page_path=page_path, context=context)
+    rows = [(answer, row) for answer in answer_branches(sources) if (row := answer.row_of(view.scenario))]
+    older_href = link_to_older_results(table, page_size=SCENARIO_RESULTS, page_path=page_path)
     is_partial = bool(older_href) or any(section.note for section in view.drawings)
     values = {
         "scenario": view,
         "older": older_href,
         "whole": _load_whole_history(sources, view) if is_partial else None,
-        "room": SCENARIO_RESULTS,
-        "served": served,
+        "answers": [(answer, row, load_row_details(sources, answer, row)) for answer, row in rows],
         "distrust": sources.log_warning(),
     }
     return sources.page("scenario.html.j2", page_path=page_path, title=view.title, **values)
@@ -56,18 +66,27 @@ def _load_whole_history(sources: DataSources, view: ScenarioPage) -> WholeHistor
     return build_whole_history(sources.daily_totals((view.scenario, *former), view.branch_label))
 
 
-def load_scenario_context(sources: DataSources) -> ScenarioContext:
-    """Load the data that every scenario page needs besides the scenario's own results."""
+def load_scenario_context(sources: DataSources, name: str, results: Sequence[PastScenario]) -> ScenarioContext:
+    """Choose the page's branch, which is the first protected one that has run the scenario, and load the related events."""
+    newest = ResultQuery(scenarios=(name,), newest=1, invalidated=True)
+    protected = (branch for branch in sources.builds().branches if sources.results_on(branch, newest))
+    branch = next(protected, branch_of(results[0]))
     return ScenarioContext(
+        branch=branch,
         now=sources.clock.wall_ns(),
         fresh=sources.max_age(),
-        deliveries=sources.deliveries(RECENT_DELIVERIES),
-        overrides=sources.gate_files.overrides().entries,
-        entries=sources.log_entries(),
+        deliveries=tuple(delivery for delivery in load_deliveries(sources) if _is_on(branch, delivery.action.branch)),
+        overrides=tuple(entry for entry in sources.overrides().entries if _is_on(branch, entry.subject.get("branch"))),
+        entries=tuple(entry for entry in sources.log_entries() if _is_on(branch, branch_of_entry(entry))),
         policy=sources.settings.policy,
         compare=sources.settings.compare,
         is_ancestor=sources.is_ancestor,
     )
+
+
+def _is_on(branch: str, label: str | None) -> bool:
+    """An event that names no branch may belong to any."""
+    return not label or short_branch(label) == branch
 
 
 class OlderResultRow(Struct, frozen=True, kw_only=True):

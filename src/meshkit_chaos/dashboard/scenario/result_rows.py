@@ -14,9 +14,10 @@ from msgspec import Struct
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.history.data_model import PastScenario, ResultCell
 from meshkit_chaos.history.overview_table_cells import summarise_as_cell
+from meshkit_chaos.history.result_grouping_by_cluster import prefix_with_cluster
 from meshkit_chaos.history.timeline import branch_of
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.text_formatting import format_count, format_measured_time
+from meshkit_chaos.text_formatting import format_count, format_list, format_measured_time
 from meshkit_chaos.trends.display_formats import format_build_name, format_day, format_minute
 from meshkit_chaos.trends.results_by_branch import format_branch_name
 
@@ -117,7 +118,7 @@ def _build_row(result: PastScenario, last_pass: str, *, page_path: str, branch: 
     return ResultRow(
         when=format_minute(result.at),
         verdict=result.verdict,
-        sentence=result.sentence + (f" (with {label})" if (label := result.context.describe_experiment()) else ""),
+        sentence=_describe_result(result),
         build=format_build_name(result.subject),
         time=_format_measured_time(summarise_as_cell(result)),
         href=link_to_result(result, page_path=page_path),
@@ -138,6 +139,19 @@ def _build_row(result: PastScenario, last_pass: str, *, page_path: str, branch: 
         beside=_link_to_comparison(result, last_pass, page_path=page_path),
         branch=result_branch if branch and result_branch != branch else "",
     )
+
+
+def _describe_result(result: PastScenario) -> str:
+    """Describe a result with its faults and missed objectives, because an export may have no other page for it."""
+    faults = dict.fromkeys(fault for run in result.runs for fault in run.faults)
+    missed = dict.fromkeys(objective.name for run in result.runs for objective in run.objectives if objective.verdict == "fail")
+    unnamed, experiment = [name for name in missed if name not in result.sentence], result.context.describe_experiment()
+    notes = (
+        faults and f"faults: {format_list(faults)}",
+        unnamed and f"missed: {format_list(unnamed)}",
+        experiment and f"with {experiment}",
+    )
+    return prefix_with_cluster(result, "; ".join(str(part) for part in (result.sentence, *notes) if part))
 
 
 def _find_last_passes(results: Sequence[PastScenario]) -> dict[str, str]:

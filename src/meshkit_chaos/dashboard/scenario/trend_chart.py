@@ -26,6 +26,7 @@ _SYMBOL_SIZE: Final = 12.0
 _UNTIMED, _BESIDE, _DAYS = 218.0, 246.0, 272.0
 _SECOND: Final = 1e9
 _HALF_A_YEAR: Final = 183 * 86_400 * _SECOND
+_LAST_LABEL_X: Final = 80.0
 _MIN_BAND_RUNS: Final = 5
 _MIN_LABEL_GAP: Final = 3.0  # percent of the width; closer event numbers are merged
 
@@ -251,10 +252,6 @@ def _draw_limits(times: Sequence[TimedRun], axis: ValueAxis, width: float) -> li
                 parts.append(svg_elements.horizontal_line(start * width, index * width, y=y, class_="due"))
                 label = f"limit {format_duration(current)}"
                 parts.append(svg_elements.text(label, x=start * width, y=y - 4, dx=3, class_="tick due-label"))
-                if index == len(times):  # narrow screens start scrolled to the right
-                    parts.append(
-                        svg_elements.text(label, x=100, y=y - 4, dx=-3, anchor="end", class_="tick due-label narrow-only")
-                    )
             start = index
     return parts
 
@@ -287,10 +284,12 @@ def _draw_changes(times: Sequence[TimedRun], changes: Sequence[tuple[str, str]],
         sorted((one for one in changes if one[0] in positions), key=lambda one: positions[one[0]])
     ):
         x = positions[run] * width
-        side = "end" if x > 60 else "start"
         parts.append(svg_elements.vertical_line(x, top=20, bottom=_BOTTOM, class_="change"))
         y = 26 + 13 * (row % 2)
-        parts.append(svg_elements.text(label, x=x, y=y, dx=-5 if side == "end" else 5, anchor=side, class_="change-label"))
+        if x > _LAST_LABEL_X:  # the label describes the runs on the right, so it ends there if it has no room
+            parts.append(svg_elements.text(label, x=100, y=y, anchor="end", class_="change-label"))
+        else:
+            parts.append(svg_elements.text(label, x=x, y=y, dx=5, class_="change-label"))
     return parts
 
 

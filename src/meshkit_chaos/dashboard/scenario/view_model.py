@@ -26,20 +26,19 @@ from meshkit_chaos.dashboard.scenario.trend_chart import (
     timed_objective_names,
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.side_runs import EXPERIMENT, OLDER_COMMIT
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.injection_window_grouping import describe_offsets, offset_coverage
-from meshkit_chaos.history.result_grouping_by_cluster import cluster_series, deciding_result, prefix_with_cluster
-from meshkit_chaos.history.timeline import AncestryCheck, branch_of, committed_results, find_streak, unknown_ancestry
+from meshkit_chaos.history.result_grouping_by_cluster import deciding_result, prefix_with_cluster
+from meshkit_chaos.history.timeline import AncestryCheck, branch_of, committed_results, unknown_ancestry
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.trends.display_formats import format_build_name, format_day, format_failure_rate, format_minute
+from meshkit_chaos.trends.display_formats import format_build_name, format_failure_rate, format_minute
 from meshkit_chaos.trends.lasting_change_summaries import (
     LastingChange,
     RunWithResult,
@@ -47,8 +46,7 @@ from meshkit_chaos.trends.lasting_change_summaries import (
     find_lasting_changes,
     runs_oldest_first,
 )
-from meshkit_chaos.trends.release_grouping import TRUNK, make_branch_ranker
-from meshkit_chaos.trends.results_by_branch import BranchResults, format_branch_name, group_by_branch, run_failure_flags
+from meshkit_chaos.trends.results_by_branch import BranchResults, group_by_branch, run_failure_flags
 from meshkit_chaos.trends.suspect_builds import find_explaining_change
 
 MAX_DRAWN_RUNS: Final = 200
@@ -64,6 +62,7 @@ class ScenarioContext(Struct, frozen=True, kw_only=True):
     log. ``compare`` is the URL template from ``DashboardSettings``.
     """
 
+    branch: str
     now: int
     fresh: Duration
     deliveries: tuple[Delivery, ...] = ()
@@ -130,14 +129,14 @@ class ObjectiveSection(Struct, frozen=True, kw_only=True):
 class ScenarioPage(Struct, frozen=True, kw_only=True):
     """The template values for the page of one scenario.
 
-    ``verdict``, ``when``, ``sentence`` and ``newest_branch`` refer to the newest valid result, on the trunk if the scenario ran
-    there. ``stale`` is true if that result is a pass that is too old. ``aside`` is a note if a newer result was marked invalid.
-    ``turn`` names the last pass and the first failure after it.
+    ``verdict``, ``when`` and ``sentence`` refer to the newest valid result on the page's branch, which has ``counted``
+    results. ``stale`` is true if that result is a pass that is too old. ``aside`` is a note if a newer result was marked
+    invalid.
 
     ``quiet`` is the text to show if nothing changed, and ``unseen`` describes what may have gone undetected. ``moments``
     reports how many injection offsets were tried, if they vary.
 
-    ``branch`` is the branch of the statistics and charts, and is empty if there is only one. ``others`` lists other branches,
+    ``branch`` is the branch of the statistics and charts, and is empty if it is unknown. ``others`` lists other branches,
     failing ones first. ``folded`` holds the remaining, collapsed branches, and ``fold`` is their summary line.
     ``branch_label`` is the name of that first branch as the history has it.
     """
@@ -156,7 +155,7 @@ class ScenarioPage(Struct, frozen=True, kw_only=True):
     aside: str
     branch: str
     branch_label: str
-    newest_branch: str
+    counted: int
     others: tuple[BranchSummary, ...]
     folded: tuple[BranchSummary, ...]
     fold: str
@@ -164,7 +163,6 @@ class ScenarioPage(Struct, frozen=True, kw_only=True):
     repeats: str
     moments: str
     changes: tuple[ChangeRow, ...]
-    turn: str
     quiet: str
     unseen: str
     drawings: tuple[ObjectiveSection, ...]
@@ -172,22 +170,23 @@ class ScenarioPage(Struct, frozen=True, kw_only=True):
     results: tuple[RowGroup, ...]
 
 
-def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, context: ScenarioContext) -> ScenarioPage:
+def build_scenario_page(
+    results: Sequence[PastScenario], *, table: Sequence[PastScenario], page_path: str, context: ScenarioContext
+) -> ScenarioPage:
     """Build the values for the page of one scenario.
 
     ``results`` must not be empty. They are sorted newest first and include results that were marked invalid. A developer's
-    experiments appear only in the table, unless there are no other results.
+    experiments appear only in ``table``, unless there are no other results.
     """
-    rank = make_branch_ranker(context.policy)
     counted = [one for one in results if not one.context.is_experiment] or results
-    primary, *secondary = group_by_branch(counted, rank)
+    primary, *secondary = group_by_branch(counted, context.branch)
     main = branch_of(primary.results[0])
-    relevant = [one for one in results if rank(main) != TRUNK or branch_of(one) == main]
+    relevant = [one for one in results if branch_of(one) == main]
     newest = relevant[0]
     deciding = deciding_result(committed_results(relevant, context.is_ancestor) or relevant)
     rest = sorted(secondary, key=lambda one: (_is_passing(one), -one.results[0].at))
     others = tuple(_summarize_branch(one, page_path=page_path) for one in rest)
-    branch = primary.words if rest else ""
+    branch = primary.words if rest or main else ""
     detected = find_lasting_changes(runs_oldest_first(counted), compare=context.compare)
     former = {one.was for one in results if one.was}
     events = collect_scenario_events(
@@ -214,7 +213,7 @@ def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, cont
         aside=_describe_uncounted(newest, deciding, context),
         branch=branch,
         branch_label=main,
-        newest_branch=format_branch_name((deciding or newest).subject) if rest else "",
+        counted=len(primary.results),
         others=others[:MAX_BRANCHES_SHOWN],
         folded=others[MAX_BRANCHES_SHOWN:],
         fold=_describe_collapsed_branches(others[MAX_BRANCHES_SHOWN:]),
@@ -222,14 +221,13 @@ def build_scenario_page(results: Sequence[PastScenario], *, page_path: str, cont
         repeats=describe_repeats(primary.results),
         moments=describe_offsets(primary.results),
         changes=tuple(_build_change_row(one) for one in _order_changes(detected.shifts, deciding)),
-        turn=_describe_good_and_bad_builds(committed_results(results, context.is_ancestor), deciding, context.is_ancestor),
         quiet="" if detected.shifts else detected.quiet,
         unseen="" if detected.shifts else detected.unseen,
         drawings=_build_objective_sections(
             counted, (primary, *rest), detected.shifts, events, page_path=page_path, context=context
         ),
         events=events,
-        results=build_result_rows(results, page_path=page_path, branch=branch),
+        results=build_result_rows(table, page_path=page_path, branch=branch),
     )
 
 
@@ -295,26 +293,11 @@ def _describe_uncounted(newest: PastScenario, deciding: PastScenario | None, con
     if not newest.counts:
         return "a newer result was marked invalid"
     if newest.context.is_experiment:
-        return EXPERIMENT
+        return "a newer run with uncommitted changes or another commit's files does not count"
     if newest.subject == deciding.subject:
         return "a newer run of this commit has no verdict"
-    return "" if committed_results([newest, deciding], context.is_ancestor)[0] == newest else OLDER_COMMIT
-
-
-def _describe_good_and_bad_builds(
-    results: Sequence[PastScenario], newest: PastScenario | None, is_ancestor: AncestryCheck
-) -> str:
-    """Name the last good and the first bad build before the newest result. Empty unless that result failed."""
-    if newest is None or newest.verdict != "fail" or newest not in results:
-        return ""
-    streak = find_streak(newest, cluster_series(newest, results), is_ancestor)
-    bad, good = streak.first_bad, streak.last_good
-    return f"last good {_format_build_and_day(good) if good is not None else 'unknown'}, first bad {_format_build_and_day(bad)}"
-
-
-def _format_build_and_day(result: PastScenario) -> str:
-    """Format a result as the name of the tested build, followed by the day in parentheses."""
-    return f"{format_build_name(result.subject)} ({format_day(result.at)})".lstrip()
+    is_older = committed_results([newest, deciding], context.is_ancestor)[0] != newest
+    return "a newer run of an older commit does not count" if is_older else ""
 
 
 def _build_change_row(change: LastingChange) -> ChangeRow:

@@ -13,7 +13,7 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import RECENT_DELIVERIES, DataSources
-from meshkit_chaos.dashboard.notification_status.page import NEWEST_DELIVERIES
+from meshkit_chaos.dashboard.notification_status.failure_notices import load_deliveries, ticket_name, web_link
 from meshkit_chaos.dashboard.search.entries import (
     SearchEntry,
     SearchGroup,
@@ -38,8 +38,8 @@ from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, name_
 from meshkit_chaos.text_formatting import format_count
 from meshkit_chaos.trends.display_formats import format_minute
 
-BUILDS_SEARCHED: Final = 500
-"""The number of newest builds that can be found."""
+_INDEXED_BUILDS: Final = 500
+_MAX_RUN_IDS: Final = 5
 
 
 class SearchPage(Struct, frozen=True, kw_only=True):
@@ -70,13 +70,13 @@ def build_search_page(
     kinds: tuple[tuple[str, int, Iterable[SearchEntry]], ...] = (
         (
             "scenario",
-            130_000,
+            100_000,
             (_scenario_entry(one, tickets_for_scenario(one.scenario, override_tickets), page_path=page_path) for one in known),
         ),
         ("module", 10_000, _grid_filter_entries((module for one in known for module in one.modules), page_path=page_path)),
         ("owner", 10_000, _grid_filter_entries((one.owner for one in known if one.owner), page_path=page_path)),
         ("build", 40_000, (_invocation_entry(one, page_path=page_path) for one in invocations)),
-        ("run", 20_000, _run_entries(newest, page_path=page_path)),
+        ("run", 60_000, _run_entries(newest, page_path=page_path)),
         ("override", 12_000, build_override_entries(overrides, page_path=page_path)),
         ("decision", 8_000, build_decision_entries(log, page_path=page_path)),
         ("message", 20_000, (_delivery_entry(one, page_path=page_path) for one in deliveries)),
@@ -142,34 +142,49 @@ def _run_entries(results: Iterable[PastScenario], *, page_path: str) -> Iterator
 
 
 def _delivery_entry(delivery: Delivery, *, page_path: str) -> SearchEntry:
-    """Build the search entry for a message or ticket.
-
-    Its link comes from a remote server, so only http and https links are used.
-    """
-    url = delivery.receipt.url if delivery.receipt is not None else ""
-    href = (
-        url
-        if url.startswith(("https://", "http://"))
-        else page_url_paths.relative(page_url_paths.DELIVERIES, page_path=page_path)
-    )
+    href = web_link(delivery) or page_url_paths.relative(page_url_paths.DELIVERIES, page_path=page_path)
     outcome = delivery.receipt.did if delivery.receipt is not None else ""
-    details = (delivery.action.channel, delivery.action.occasion, delivery.display_state, outcome)
+    details = (
+        delivery.action.channel,
+        delivery.action.occasion,
+        delivery.display_state,
+        outcome,
+        ticket_name(delivery),
+        delivery.error,
+    )
     return SearchEntry(title=shorten_text(delivery.action.message.title), href=href, detail=join_details(details))
 
 
 def render_search_page(sources: DataSources, page_path: str, parameters: Mapping[str, str]) -> str:
     """Render the Search page as HTML, with the results for ``?q=`` or else the search index."""
     query = parameters.get("q", "")
+    # There are too many runs to search their text, so an older run is found by its id.
+    words = [word.upper() for word in query.split()[:_MAX_RUN_IDS] if word.isascii() and word.isalnum()]
+    named = _load_results(sources, filter(None, map(sources.reader.invocation_of_run, words)))
     newest = sources.reader.results(ResultQuery(newest=1, invalidated=True))
-    invocations = sources.reader.newest(BUILDS_SEARCHED)
+    return _render(
+        sources, page_path, query, {(result.invocation, result.scenario): result for result in (*named, *newest)}.values()
+    )
+
+
+def render_search_index(sources: DataSources, invocations: Iterable[str]) -> str:
+    """Render the Search page of an export, with the runs of these invocations."""
+    return _render(sources, page_url_paths.SEARCH, "", _load_results(sources, invocations))
+
+
+def _load_results(sources: DataSources, invocations: Iterable[str]) -> Iterator[PastScenario]:
+    return (result for _, results in filter(None, map(sources.reader.invocation, invocations)) for result in results)
+
+
+def _render(sources: DataSources, page_path: str, query: str, results: Iterable[PastScenario]) -> str:
     view = build_search_page(
         sources.reader.known(),
-        invocations,
-        newest,
-        sources.deliveries(NEWEST_DELIVERIES if query else RECENT_DELIVERIES),
+        sources.reader.newest(len(sources.reader.invocation_times()) if query else _INDEXED_BUILDS),
+        results,
+        load_deliveries(sources)[: None if query else RECENT_DELIVERIES],
         query=query,
         page_path=page_path,
-        overrides=sources.gate_files.overrides().entries,
+        overrides=sources.overrides().entries,
         log=sources.log_entries(),
     )
-    return sources.page("search.html.j2", page_path=page_path, title="Search", search=view, served=sources.settings.served)
+    return sources.page("search.html.j2", page_path=page_path, title="Search", search=view)

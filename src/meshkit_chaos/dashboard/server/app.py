@@ -27,7 +27,8 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from meshkit_chaos.dashboard.cache.background_gate_evaluation import RenderTracker
+from meshkit_chaos.dashboard.data_source_assembly import LiveSources
+from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.monitoring import badges, prometheus_exposition
 from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
 from meshkit_chaos.dashboard.page_router import Site
@@ -42,7 +43,6 @@ from meshkit_chaos.dashboard.server.json_api_endpoints import (
     call_endpoint,
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.evidence_file_downloads import Download
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher, format_server_sent_events
 from meshkit_chaos.dashboard.shared.template_renderer import content_security_policy
 from meshkit_chaos.errors import ChaosError, UsageError
@@ -79,17 +79,9 @@ _GZIP_LEVEL: Final = 4
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerComponents:
-    """The components that the dashboard server needs in order to handle requests.
+    """What the server needs. ``watch`` creates a watcher for runs in progress, or is None if they are not shown."""
 
-    ``watch`` creates a watcher for runs in progress, or is None if they are not shown. ``traffic`` tracks the pages that are
-    being rendered.
-    """
-
-    site: Site
-    feeds: StatusFeeds
-    api: Api
-    download: Callable[[str], Download | None]
-    traffic: RenderTracker = field(default_factory=RenderTracker)
+    sources: LiveSources
     watch: Callable[[], RunWatcher] | None = None
     hosts: Collection[str] = LOOPBACK_HOSTS
 
@@ -107,7 +99,7 @@ class ResponseContent(Struct, frozen=True, kw_only=True):
     headers: dict[str, str] = {}
 
 
-_Handler = Callable[[ServerComponents, Mapping[str, str], Mapping[str, str]], ResponseContent | None]
+_Handler = Callable[[DataSources, Mapping[str, str], Mapping[str, str]], ResponseContent | None]
 """A function that builds a response from the path and query parameters, or returns None for "not found"."""
 
 
@@ -139,7 +131,7 @@ def create_app(components: ServerComponents) -> Starlette:
     return Starlette(
         routes=[*routes, Route("/{path:path}", _wrap_handler(components, limits, _handle_page), methods=["GET"])],
         exception_handlers={
-            ChaosError: partial(_handle_chaos_error, components.site),
+            ChaosError: partial(_handle_chaos_error, components.sources),
             HTTPException: _handle_http_error,
             500: _handle_internal_error,
         },
@@ -147,11 +139,9 @@ def create_app(components: ServerComponents) -> Starlette:
     )
 
 
-def _handle_page(
-    components: ServerComponents, path_params: Mapping[str, str], query: Mapping[str, str]
-) -> ResponseContent | None:
+def _handle_page(sources: DataSources, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent | None:
     """Respond with the HTML page at the requested path, or return None if it does not exist."""
-    text = components.site.page(path_params["path"] or page_url_paths.READINESS, query)
+    text = Site(sources).page(path_params["path"] or page_url_paths.READINESS, query)
     return None if text is None else ResponseContent(body=text.encode(), kind="text/html; charset=utf-8", policy=_page_csp())
 
 
@@ -160,18 +150,16 @@ def _page_csp() -> str:
     return f"{content_security_policy()}; frame-ancestors 'none'"
 
 
-def _handle_metrics(components: ServerComponents, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent:
+def _handle_metrics(sources: DataSources, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent:
     """Respond with the metrics in the Prometheus text format."""
     del path_params, query
-    return ResponseContent(body=components.feeds.metrics().encode(), kind=prometheus_exposition.CONTENT_TYPE)
+    return ResponseContent(body=StatusFeeds(sources).metrics().encode(), kind=prometheus_exposition.CONTENT_TYPE)
 
 
-def _handle_badge(
-    components: ServerComponents, path_params: Mapping[str, str], query: Mapping[str, str]
-) -> ResponseContent | None:
+def _handle_badge(sources: DataSources, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent | None:
     """Respond with the SVG badge at the requested path, or return None if the path names no badge."""
     del query
-    text = components.feeds.render_badge_at(path_params["path"])
+    text = StatusFeeds(sources).render_badge_at(path_params["path"])
     # Badges are meant to be embedded in other sites.
     headers = {"Cross-Origin-Resource-Policy": "cross-origin"}
     return (
@@ -181,29 +169,27 @@ def _handle_badge(
     )
 
 
-def _handle_evidence(
-    components: ServerComponents, path_params: Mapping[str, str], query: Mapping[str, str]
-) -> ResponseContent | None:
+def _handle_evidence(sources: DataSources, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent | None:
     """Respond with an evidence file as a download, or return None if it does not exist."""
     del query
-    found = components.download(path_params["path"])
+    found = sources.download(path_params["path"])
     if found is None:
         return None
     headers = {"Content-Disposition": f'attachment; filename="{found.name}"'}
     return ResponseContent(body=found.data, kind="application/octet-stream", headers=headers)
 
 
-def _handle_openapi(components: ServerComponents, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent:
+def _handle_openapi(sources: DataSources, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent:
     """Respond with the OpenAPI document as JSON."""
-    del components, path_params, query
+    del sources, path_params, query
     return ResponseContent(body=encode(build_openapi_document()), kind="application/json")
 
 
 def _handle_api(
-    endpoint: Endpoint, components: ServerComponents, path_params: Mapping[str, str], query: Mapping[str, str]
+    endpoint: Endpoint, sources: DataSources, path_params: Mapping[str, str], query: Mapping[str, str]
 ) -> ResponseContent | None:
     """Call an API endpoint and respond with its result as JSON, or return None if the item does not exist."""
-    found = call_endpoint(components.api, endpoint, {**query, **path_params})
+    found = call_endpoint(Api(sources), endpoint, {**query, **path_params})
     return None if found is None else ResponseContent(body=encode(found), kind="application/json")
 
 
@@ -216,10 +202,9 @@ def _wrap_handler(components: ServerComponents, limits: _ConcurrencyLimits, hand
         return await to_thread.run_sync(run_handler, request, path_params, limiter=limits.responses)
 
     def run_handler(request: Request, path_params: Mapping[str, str]) -> Response:
-        """Run the handler while the thread is marked as rendering, and build the HTTP response or a 404."""
-        with components.traffic.page():
-            content = handler(components, path_params, dict(request.query_params))
-        return _not_found_response(components.site, request) if content is None else _build_response(request, content)
+        sources = components.sources.current()
+        content = handler(sources, path_params, dict(request.query_params))
+        return _not_found_response(Site(sources), request) if content is None else _build_response(request, content)
 
     return respond
 
@@ -309,9 +294,10 @@ async def _generate_live_events(watcher: RunWatcher, limits: _ConcurrencyLimits)
         limits.streams -= 1
 
 
-async def _handle_chaos_error(site: Site, request: Request, error: Exception) -> Response:
+async def _handle_chaos_error(sources: LiveSources, request: Request, error: Exception) -> Response:
     """Respond with 400 for a UsageError, and with 503 for any other ChaosError, such as an unreadable history."""
     assert isinstance(error, ChaosError)
+    site = Site(sources.last)
     return _message_response(request, 400 if isinstance(error, UsageError) else 503, error.message, error.hint, site=site)
 
 

@@ -14,12 +14,12 @@ import msgspec
 from msgspec import Struct
 
 from meshkit_chaos import __version__
-from meshkit_chaos.dashboard.data_sources import EvidenceOpener
+from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import Latest
 from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
 from meshkit_chaos.dashboard.run.what_if_evaluation import MAX_LIMIT, WhatIfAnswer, evaluate_what_if
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.slo import Duration
 
@@ -72,8 +72,8 @@ class Endpoint(Struct, frozen=True, kw_only=True):
 class Api:
     """The handlers of all JSON API endpoints."""
 
-    def __init__(self, reader: OverviewReader, feeds: StatusFeeds, evidence: EvidenceOpener) -> None:
-        self._reader, self._feeds, self._evidence = reader, feeds, evidence
+    def __init__(self, sources: DataSources) -> None:
+        self._reader, self._feeds, self._evidence = sources.reader, StatusFeeds(sources), sources.evidence
 
     def standings(self, params: RequestParams) -> tuple[Latest, ...]:
         """Return the current status of every scenario."""

@@ -5,12 +5,19 @@ from __future__ import annotations
 import gc
 import signal
 import socket
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.dashboard.data_source_assembly import build_sources
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.dashboard.data_source_assembly import LiveSources, build_sources, fingerprint_inputs
+from meshkit_chaos.dashboard.release_readiness.answers import answer_branches
+from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import preload_msgspec_types
+from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher
+from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.history.project_store_opener import open_project_history
 from meshkit_chaos.logs import logger
 
@@ -24,6 +31,8 @@ GC_THRESHOLDS: Final = (100_000, 50, 100)
 With the defaults, it scans thousands of cached results while a page is rendered, which takes 200 ms for a page that needs 30
 ms.
 """
+_LOOK_AHEAD_EVERY_S: Final = 5.0
+
 UVICORN_SETTINGS: Final[dict[str, Any]] = {
     "log_level": "warning",
     "access_log": False,
@@ -56,7 +65,7 @@ def serve(*, history: str, artifacts: str | None, host: str, port: int, **option
     with open_project_history(history, artifacts=artifacts, name=options["project"]) as opened:
         opened.database.make_read_only()
         served = build_server_parts(opened, host=host, **options)
-        with open_listening_socket(host, port) as listener:
+        with open_listening_socket(host, port) as listener, _deciding_ahead(served.sources):
             logger.info(
                 f"serving {opened.database.name} on http://{_format_host(host)}:{listener.getsockname()[1]}; press Ctrl-C "
                 "to stop"
@@ -66,6 +75,24 @@ def serve(*, history: str, artifacts: str | None, host: str, port: int, **option
                 # uvicorn raises the signal again after shutdown, and a requested stop is not a failure
                 signal.signal(signum, lambda *_: None)
             server.run(sockets=[listener])
+
+
+@contextmanager
+def _deciding_ahead(sources: LiveSources) -> Iterator[None]:
+    """Ask the gate in the background after each change. A page waits for the decision, which can take seconds."""
+    stop = threading.Event()
+
+    def decide() -> None:
+        while not stop.is_set():
+            with suppress(ChaosError):  # the next page reports it
+                answer_branches(sources.current())
+            stop.wait(_LOOK_AHEAD_EVERY_S)
+
+    threading.Thread(target=decide, name="gate", daemon=True).start()
+    try:
+        yield
+    finally:
+        stop.set()
 
 
 def open_listening_socket(host: str, port: int) -> socket.socket:
@@ -92,22 +119,15 @@ def build_server_parts(
 
     ``names`` are the host names that it accepts in addition to loopback and ``host``.
     """
-    from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.page_router import Site  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.server.app import LOOPBACK_HOSTS, ServerComponents  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.server.json_api_endpoints import Api  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import preload_msgspec_types  # noqa: PLC0415  # start-up time
-    from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.dashboard.server.app import LOOPBACK_HOSTS, ServerComponents  # noqa: PLC0415  # optional extra
 
     preload_msgspec_types()
-    data = build_sources(history, **source_options, runs=runs, served=True)
-    feeds = StatusFeeds(data)
+    files = (source_options.get(name) for name in ("policy", "overrides", "allowed_signers", "log"))
     return ServerComponents(
-        site=Site(data),
-        feeds=feeds,
-        api=Api(data.reader, feeds, data.evidence),
-        traffic=data.gate.traffic,
-        download=data.download,
+        sources=LiveSources(
+            partial(build_sources, history, **source_options, runs=runs, served=True),
+            partial(fingerprint_inputs, history, *files),
+        ),
         watch=(lambda: RunWatcher(runs, SystemClock())) if runs is not None else None,
         hosts=LOOPBACK_HOSTS | {_format_host(host), *names},
     )

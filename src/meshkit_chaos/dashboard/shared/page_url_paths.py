@@ -134,6 +134,16 @@ def scenario_anchor(scenario_name: str) -> str:
     return "scenario-" + encode_name(scenario_name)
 
 
+def answer_anchor(name: str) -> str:
+    """Return the HTML anchor of a branch or release on the Readiness page."""
+    return "build-" + encode_name(name)
+
+
+def run_anchor(run: str) -> str:
+    """Return the HTML anchor of a run on the page of its invocation."""
+    return "run-" + encode_name(run)
+
+
 def override_anchor(digest: str) -> str:
     """Return the HTML anchor of an override on the Gate page."""
     return f"override-{digest[:12]}"

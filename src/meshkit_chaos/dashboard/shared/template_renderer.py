@@ -18,6 +18,8 @@ from markupsafe import Markup
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.report.shared_labels_and_formats import VERDICT_LABELS, VERDICT_MEANINGS
 from meshkit_chaos.report.text_escaping import escape_unprintable
+from meshkit_chaos.text_formatting import format_measured_time
+from meshkit_chaos.trends.display_formats import format_minute, short_build_name
 
 
 def render_template(
@@ -44,6 +46,11 @@ def render_template(
         .get_template(template)
         .render(
             here=page_path,
+            urls=page_url_paths,
+            link=functools.partial(page_url_paths.relative, page_path=page_path),
+            minute=format_minute,
+            short_build=short_build_name,
+            took=format_measured_time,
             title=title,
             project=project,
             made=generated_at,

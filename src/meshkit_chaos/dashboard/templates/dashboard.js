@@ -5,10 +5,16 @@ for (const input of document.querySelectorAll("[data-filter]")) {
   const table = document.querySelector(`[data-filtered="${input.dataset.filter}"]`);
   const count = document.querySelector(`[data-count="${input.dataset.filter}"]`);
   const rows = [...table.querySelectorAll("[data-search]")];
-  const texts = rows.map((row) => plain(row.dataset.search || row.textContent));
+  const texts = rows.map((row) => plain(`${row.dataset.search} ${row.textContent}`));
   const groups = [...table.querySelectorAll("[data-group]")];
   const folds = [...table.querySelectorAll("[data-more]")];
+  const asksServer = input.dataset.filter === "search" && input.form.hasAttribute("action");
   const apply = () => {
+    // The results of the last query say nothing about the next one.
+    if (asksServer && input.defaultValue && input.value !== input.defaultValue) {
+      count.textContent = "Press Enter to search";
+      return;
+    }
     const words = plain(input.value).split(/\s+/).filter(Boolean);
     let shown = 0;
     rows.forEach((row, index) => {
@@ -25,6 +31,7 @@ for (const input of document.querySelectorAll("[data-filter]")) {
     const nouns = input.dataset.noun || "scenarios";
     const noun = rows.length === 1 ? nouns.replace(/ies$/, "y").replace(/s$/, "") : nouns;
     if (count) count.textContent = shown === rows.length ? `${shown} ${noun}` : `${shown} of ${rows.length} ${noun}`;
+    if (asksServer && input.value !== input.defaultValue) count.textContent += ". Press Enter to search the whole history";
   };
   const inSight = () => rows.filter((row) => !row.hidden && row.getClientRects().length);
   const first = () => inSight()[0]?.querySelector("a[href]");
@@ -61,8 +68,22 @@ document.addEventListener("keydown", (event) => {
   if (event.key !== "/" && event.key !== "s") return;
   event.preventDefault();
   if (there) there.focus();
-  else search?.click();
+  else if (search) location.href = `${search.href}#q`; // a browser focuses the field that the fragment names
 });
+
+for (const button of document.querySelectorAll("[data-copy]")) {
+  button.hidden = false;
+  button.addEventListener("click", async () => {
+    const code = button.parentElement.querySelector("code");
+    getSelection().selectAllChildren(code);
+    try {
+      await navigator.clipboard.writeText(code.textContent);
+      button.textContent = "Copied";
+    } catch {
+      button.textContent = "Press Ctrl+C"; // pages on plain HTTP have no clipboard
+    }
+  });
+}
 // What if: the judge's own rule. All of the interval within the limit passes, all of it beyond fails, anything else is open.
 // Beyond the limit that was judged, nobody here knows whether the run was watched for so long; without that there is no pass.
 for (const input of document.querySelectorAll("[data-what-if] input")) {
@@ -197,17 +218,17 @@ addEventListener("beforeprint", () => {
 });
 // What a cell says, shown to those who point at it: it stands in the page once.
 for (const table of document.querySelectorAll(".cells")) {
+  // A browser does not scroll to a cell that the sticky first column only half covers.
+  table.addEventListener("focusin", (event) => event.target.scrollIntoView({ block: "nearest", inline: "nearest" }));
   table.addEventListener("pointerover", (event) => {
     const told = event.target.closest("[aria-label]");
     if (told && table.contains(told)) told.title = told.getAttribute("aria-label");
   });
 }
-// The course of a scenario: the newest is in sight, what a run says stands below, and the arrow keys go from run to run.
+// The course of a scenario: what a run says stands below, and the arrow keys go from run to run.
 for (const figure of document.querySelectorAll("[data-course]")) {
   const said = figure.querySelector("[data-readout]");
-  const region = figure.querySelector(".over-nights");
   const runs = [...figure.querySelectorAll("a[aria-label]")];
-  region.scrollLeft = region.scrollWidth;
   runs.forEach((run, index) => run.setAttribute("tabindex", index === runs.length - 1 ? "0" : "-1"));
   const tell = (event) => {
     const run = event.target.closest("a[aria-label]");
