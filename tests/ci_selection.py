@@ -54,7 +54,6 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "containers/test_compose_workloads.py::test_both_kinds_of_client_find_lost_writes": 0,
     "containers/test_init_from_stacks.py::test_a_starter_scenario_measures_the_health_check": 0,
     "containers/test_init_from_stacks.py::test_etcd_elects_another_leader": 0,
-    "dashboard/cache/test_dashboard_cache_invalidation.py::test_cache_matches_database_after_many_changes": 0,
     "dashboard/changes/test_dashboard_change_points.py::test_false_alarm_rate_per_page_is_at_most_one_percent": 1,
     "dashboard/server/test_dashboard_concurrency.py::test_no_reader_meets_an_error_while_others_write": 1,
     "dashboard/server/test_dashboard_schemathesis.py::test_generated_requests_do_not_break_the_api": 0,

@@ -110,8 +110,7 @@ def test_compare_puts_two_side_by_side(golden) -> None:
     """The comparison shows both verdicts and times, and whether the difference exceeds the measurement resolution."""
     lines = run_history_command("compare", "version=1", "latest").splitlines()
     assert lines[0].split() == ["scenario", "objective", "version=1", "latest", "difference"]
-    assert lines[2].split("  ")[0] == "leader-killed"
-    assert lines[2] == golden
+    assert "\n".join(lines[1:]) == golden
 
 
 def test_invalidation_is_shown_and_can_be_undone(golden) -> None:

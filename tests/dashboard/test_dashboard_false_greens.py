@@ -45,7 +45,7 @@ def test_pass_from_the_future_is_stale() -> None:
     assert "Stale" in render_page_text(made, page_url_paths.READINESS)
     assert render_badge_label(made, "module/m.svg") == "m: ? stale"
     assert "stale" in render_badge_label(made, "scenario/leader-killed.svg")
-    assert "not passing" in render_badge_label(made, "release.svg")
+    assert "0 of 1 scenario passed" in render_badge_label(made, "release.svg")
 
 
 def test_small_clock_skew_is_tolerated() -> None:

@@ -151,9 +151,7 @@ PURE_MODULES = {
 PURE_PATTERN = "notify/channels/*/settings.py"
 """The channel settings modules, which interpret keys without contacting the channel."""
 IMPURE_MODULES = {
-    "dashboard/cache/background_gate_evaluation.py",
-    "dashboard/cache/history_change_tracking.py",
-    "dashboard/cache/query_cache.py",
+    "dashboard/cache.py",
     "dashboard/site_export.py",
     "dashboard/static_export.py",
     "dashboard/server/thread_safe_evidence_reads.py",
