@@ -12,12 +12,13 @@ import dataclasses
 import json
 import os
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
+
+import psutil
 
 ROOT = Path(__file__).resolve().parents[2]
 sys.path += [str(ROOT / "tests" / name) for name in ("run", "notify")]
@@ -98,10 +99,11 @@ def kill_a_run():
             time.sleep(0.1)
         time.sleep(1)  # lets the fault take effect, and some samples be stored
         # The runner and its watchdog each roll back when the other one dies, so both are stopped first.
-        children = [int(pid) for file in Path(f"/proc/{run.pid}/task").glob("*/children") for pid in file.read_text().split()]
-        for signum in (signal.SIGSTOP, signal.SIGKILL):
-            for pid in (run.pid, *children):
-                os.kill(pid, signum)
+        processes = [psutil.Process(run.pid), *psutil.Process(run.pid).children(recursive=True)]
+        for process in processes:
+            process.suspend()
+        for process in processes:
+            process.kill()
 
 
 def read_journal():
