@@ -96,6 +96,6 @@ def test_failure_to_listen_on_loopback_is_reported(monkeypatch: pytest.MonkeyPat
     def deny(*_: object, **__: object) -> None:
         raise PermissionError(1, "not permitted")
 
-    monkeypatch.setattr("meshkit_chaos.metric_collection.loopback_http_server.serve_on_loopback", deny)
+    monkeypatch.setattr("meshkit_chaos.demo_history.notifications.serve_on_loopback", deny)
     with pytest.raises(CannotRun, match="cannot listen on loopback"), WebhookReceivers(ManualClock()).run_in_background():
         raise AssertionError

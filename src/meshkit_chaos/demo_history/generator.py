@@ -13,14 +13,18 @@ import tempfile
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from multiprocessing import get_context
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from msgspec import structs
 
 from meshkit_chaos.campaign.scenario_loop import Campaign, Provenance, run_campaign
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.demo_history.git_repository import DemoRepository
+from meshkit_chaos.demo_history.nightly_mesh import NightlyMesh
 from meshkit_chaos.demo_history.notifications import DemoNotifier, WebhookReceivers
 from meshkit_chaos.demo_history.simulated_nights import (
     NIGHT_COUNT,
@@ -29,26 +33,30 @@ from meshkit_chaos.demo_history.simulated_nights import (
     REJECTION_NIGHT,
     Night,
     build_world,
+    choose_run_seed,
     list_nights,
 )
-from meshkit_chaos.environments.kinds.simulated.scenario_test_environment import ScriptedEnvironment, simulated_description
+from meshkit_chaos.environments.kinds.simulated.scenario_test_environment import simulated_description
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.execution.environment_per_run import ScheduledRun, build_sampler, compute_environment_class
+from meshkit_chaos.execution.environment_per_run import ScheduledRun, build_run_setup, compute_environment_class, run_and_close
 from meshkit_chaos.execution.run_request import BuildUnderTest, RunRequest, TargetOptions, Timing
 from meshkit_chaos.execution.scenario_test_runner import find_ram_disk
+from meshkit_chaos.gate.audit_log import GateLog
+from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.decision_data_model import Decision
+from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
+from meshkit_chaos.gate.sources import Sources
+from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import unique_probes
-from meshkit_chaos.plan import Capabilities, Plan
+from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides
+from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly
+from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
 from meshkit_chaos.run.sample_collection import FLUSH_IN_VIRTUAL_TIME_S
-from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.text_formatting import format_count
-
-if TYPE_CHECKING:
-    from meshkit_chaos.gate.decision_data_model import Decision
-    from meshkit_chaos.history.result_import_and_storage import History
 
 _MINUTE: Final = 60 * 10**9
 _HOUR: Final = 60 * _MINUTE
@@ -75,7 +83,25 @@ class _SimulatedNight:
     clock: ManualClock
 
     def execute(self, plan: Plan, run: ScheduledRun) -> None:
-        _simulate_run(plan, run, self.night, self.clock)
+        """Execute one run in virtual time, starting at the time of ``clock``, and advance ``clock`` by its duration."""
+        loop = VirtualTimeLoop()
+        clock = VirtualClock(loop, wall_ns=self.clock.wall_ns())
+        plan = structs.replace(plan, seed=choose_run_seed(self.night, plan, run.repeat))
+        mesh = NightlyMesh(plan, build_world(self.night, plan.scenario.id, run.repeat), self.night, clock, marker=run.run)
+        setup = build_run_setup(
+            plan,
+            mesh,
+            clock,
+            run,
+            deployed=True,
+            environment_id=plan.environment.name,
+            environment_folder="environment",
+            collect_logs=partial(mesh.write_logs, run.folder),
+        )
+        setup = replace(setup, readers=(mesh.on_event,), flush_every_s=FLUSH_IN_VIRTUAL_TIME_S)
+        started = clock.monotonic_ns()
+        run_in_virtual_time(loop, run_and_close(setup, clock))
+        self.clock.advance_to(self.clock.monotonic_ns() + clock.monotonic_ns() - started)
 
 
 def generate_history(folder: Path, *, count: int, day: int | None) -> None:
@@ -93,7 +119,7 @@ def generate_history(folder: Path, *, count: int, day: int | None) -> None:
         "about a minute"
     )
     with tempfile.TemporaryDirectory(prefix="meshkit-chaos-nights-", dir=find_ram_disk()) as temporary:
-        _simulate_all_nights(folder / SCENARIOS, Path(temporary), calendar)
+        _simulate_all_nights(folder, Path(temporary), calendar)
         _replay_nights(folder, Path(temporary), calendar)
     logger.info(f"{format_count(len(list_nights(count)), 'nightly run')} stored in {folder / 'chaos-history'}")
 
@@ -127,84 +153,36 @@ class _Calendar:
             yield number, tuple(night for night in all_nights if night.number == number)
 
 
-def _simulate_all_nights(scenario_file: Path, out: Path, calendar: _Calendar) -> None:
+def _simulate_all_nights(folder: Path, out: Path, calendar: _Calendar) -> None:
     """Simulate every nightly run of the calendar in parallel processes, each into its own directory in ``out``."""
-    jobs = [
-        (scenario_file, out / night.name, night, calendar.start_time(night))
-        for _, nights in calendar.iter_days()
-        for night in nights
-    ]
+    jobs = [(out / night.name, night, calendar.start_time(night)) for _, nights in calendar.iter_days() for night in nights]
     worker_count = min(_MAX_WORKERS, os.cpu_count() or 1)
-    with ProcessPoolExecutor(worker_count, mp_context=get_context("spawn")) as workers:
+    # The workers run in the demo's directory, so that the recorded commands have paths relative to it.
+    with ProcessPoolExecutor(worker_count, get_context("spawn"), partial(os.chdir, folder.absolute())) as workers:
         for done, _ in enumerate(workers.map(_simulate_night, *zip(*jobs, strict=True)), start=1):
             if done % 10 == 0:
                 logger.info(f"{done} of {len(jobs)} runs done")
 
 
-def _simulate_night(scenario_file: Path, out: Path, night: Night, start_ns: int) -> None:
+def _simulate_night(out: Path, night: Night, start_ns: int) -> None:
     """Run all scenarios of one simulated nightly run in a worker process, and write the results to ``out``."""
+    scenario_file = Path(SCENARIOS)
     scenarios, description, _ = load_scenarios_and_environment(scenario_file, None)
     mesh = simulated_description(description)
     clock = ManualClock(wall_ns=start_ns)
-    capabilities = Capabilities(
-        members=tuple(member.name for member in mesh.members),
-        levers=("kill", "start", "pause", "resume"),
-        roles=tuple(mesh.roles),
-    )
     request = RunRequest(
         target=TargetOptions(file=scenario_file), timing=Timing(seed=night.number), build=BuildUnderTest(labels=night.subject)
     )
     campaign = Campaign(
         request=request,
         scenarios=scenarios.scenarios,
-        target=_SimulatedNight(mesh, capabilities, night, clock),
+        target=_SimulatedNight(mesh, capabilities_of(mesh), night, clock),
         out=out,
         provenance=Provenance(
-            file=scenario_file.name, file_digest=scenarios.digest, environment_class=compute_environment_class(mesh)
+            file=SCENARIOS, file_digest=scenarios.digest, options=(), environment_class=compute_environment_class(mesh)
         ),
     )
     run_campaign(campaign, clock)
-
-
-def _simulate_run(plan: Plan, run: ScheduledRun, night: Night, wall_clock: ManualClock) -> None:
-    """Execute one run of the demo history in virtual time, and advance ``wall_clock`` by its duration.
-
-    The run starts at the current time of ``wall_clock``. ``night`` is the nightly run that it belongs to, and determines how
-    the simulated system behaves.
-    """
-    loop = VirtualTimeLoop()
-    clock = VirtualClock(loop, wall_ns=wall_clock.wall_ns())
-    behaviour = build_world(night, plan.scenario.id, run.repeat)
-    mesh = ScriptedEnvironment(
-        plan.environment, behaviour, clock, marker=run.run, probes=unique_probes(plan.scenario.indicators)
-    )
-    request = RunSetup(
-        run=run.run,
-        plan=plan,
-        folder=run.folder,
-        environment=mesh,
-        deployed=True,
-        environment_id=plan.environment.name,
-        environment_folder="environment",
-        environment_class=compute_environment_class(plan.environment),
-        subject=run.subject,
-        repeat=run.repeat,
-        make_sampler=lambda: build_sampler(plan, mesh, clock),
-        readers=(mesh.on_event,),
-        watched=False,
-        flush_every_s=FLUSH_IN_VIRTUAL_TIME_S,
-    )
-    started = clock.monotonic_ns()
-    run_in_virtual_time(loop, _run_and_close(request, mesh, clock))
-    wall_clock.advance_to(wall_clock.monotonic_ns() + clock.monotonic_ns() - started)
-
-
-async def _run_and_close(request: RunSetup, mesh: ScriptedEnvironment, clock: VirtualClock) -> None:
-    """Execute one run, and close the simulated environment even if the run fails."""
-    try:
-        await run_once(request, clock)
-    finally:
-        await mesh.close()
 
 
 def _replay_nights(folder: Path, results: Path, calendar: _Calendar) -> None:
@@ -212,8 +190,6 @@ def _replay_nights(folder: Path, results: Path, calendar: _Calendar) -> None:
 
     Each import is followed by the notifications and release gate decisions that the nightly run would have caused.
     """
-    from meshkit_chaos.history.project_store_opener import open_history  # noqa: PLC0415  # start-up time
-
     clock = ManualClock(wall_ns=calendar.scheduled_time(calendar.first) - _HOUR)
     logger.info("importing the results, sending notifications and checking the gate")
     with open_history(str(folder / "chaos-history"), make=True) as history, ExitStack() as stack:
@@ -249,8 +225,6 @@ class _PostRunPipeline:
     def __init__(
         self, history: History, repository: DemoRepository, notifier: DemoNotifier, log: Path, clock: ManualClock
     ) -> None:
-        from meshkit_chaos.gate.audit_log import GateLog  # noqa: PLC0415  # start-up time
-
         self._history, self._repository, self._notifier, self._clock = history, repository, notifier, clock
         self._policy = repository.load_policy()
         self._log = GateLog(log)
@@ -264,8 +238,6 @@ class _PostRunPipeline:
 
     def check_missing_nightly(self, number: int) -> None:
         """Send a notification if the nightly run with this number did not take place."""
-        from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly  # noqa: PLC0415  # start-up time
-
         nightly, routing = self._policy.nightly, self._notifier.routing
         assert nightly is not None, "our own file"
         self._notifier.enqueue(
@@ -290,8 +262,6 @@ class _PostRunPipeline:
 
         Notifications about the decision and about overrides are queued.
         """
-        from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides  # noqa: PLC0415  # start-up time
-
         overrides, routing = self._repository.load_overrides(), self._notifier.routing
         decision = self._evaluate_gate(night)
         self._log.append("decision", to_plain_data(decision), at=decision.at)
@@ -304,9 +274,5 @@ class _PostRunPipeline:
 
     def _evaluate_gate(self, night: Night) -> Decision:
         """Return the release gate's decision on the build of a simulated nightly run, at the current simulated time."""
-        from meshkit_chaos.gate.candidate_build_matching import Subject  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.gate.sources import Sources  # noqa: PLC0415  # start-up time
-
         subject, now = Subject(pairs=night.subject), self._clock.wall_ns()
         return evaluate_gate(Sources(self._history, self._policy, subject, now=now), self._repository.load_overrides())

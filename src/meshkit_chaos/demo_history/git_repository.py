@@ -8,17 +8,15 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.demo_history.simulated_nights import OVERRIDE_NIGHT, fake_commit_hash
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy
+from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.git import GitUnavailable, call_git
-
-if TYPE_CHECKING:
-    from meshkit_chaos.gate.override_data_model import Overrides
-    from meshkit_chaos.gate.policy_data_model import Policy
 
 BRANCH: Final = "main"
 OVERRIDES: Final = "chaos-overrides.yaml"
@@ -57,8 +55,6 @@ class DemoRepository:
 
     def load_overrides(self) -> Overrides:
         """Read the overrides from the main branch. The result is empty until an override has been committed."""
-        from meshkit_chaos.gate.override_data_model import Overrides  # noqa: PLC0415  # start-up time
-
         exists = (self._folder / OVERRIDES).exists()
         return read_overrides_at(self._folder / OVERRIDES, BRANCH) if exists else Overrides()
 

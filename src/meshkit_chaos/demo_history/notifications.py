@@ -12,19 +12,24 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA
-
-if TYPE_CHECKING:
-    from meshkit_chaos.history.result_import_and_storage import History
-    from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
-    from meshkit_chaos.notify.outbox_workers import ChannelWorker
-    from meshkit_chaos.notify.result_import_and_enqueue import Decider
-    from meshkit_chaos.notify.routing_config_model import Routing
-    from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.notify.channels.sender_context import SenderContext
+from meshkit_chaos.notify.outbox import Outbox
+from meshkit_chaos.notify.outbox_claims import Wait
+from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions
+from meshkit_chaos.notify.result_import_and_enqueue import Decider, decide_and_enqueue, enqueue_for_stored
+from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.notify.signing import HEADER, verified
+from meshkit_chaos.notify.trigger_event_builders import build_results_trigger
 
 _SECRET: Final = "only-for-this-demo"  # noqa: S105  # protects nothing: this process is both sender and receiver
 _OUTAGE_REQUESTS: Final = 4
@@ -56,8 +61,6 @@ class WebhookReceivers:
 
         async def serve() -> None:
             """Serve webhook requests on loopback until the stop event is set."""
-            from meshkit_chaos.metric_collection.loopback_http_server import serve_on_loopback  # noqa: PLC0415  # start-up time
-
             async with serve_on_loopback(self._handle_request) as url:
                 started.append((url, asyncio.get_running_loop()))
                 ready.set()
@@ -89,9 +92,6 @@ class WebhookReceivers:
 
     async def _handle_request(self, request: Request) -> HttpResponse:
         """Respond to a webhook request: verify its signature, and then accept it or simulate an outage or a rejection."""
-        from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.notify.signing import HEADER, verified  # noqa: PLC0415  # start-up time
-
         header = request.headers.get(HEADER.lower(), "")
         if not verified(_SECRET, request.body, header, now_s=self._clock.wall_ns() // 10**9):
             return HttpResponse.from_json({"error": "the signature is invalid"}, status=401)
@@ -110,9 +110,6 @@ class DemoNotifier:
         self, history: History, routes: Path, clock: ManualClock, receivers: WebhookReceivers, stack: ExitStack
     ) -> None:
         """Load the routes file, start the receivers (``stack`` stops them), and open a sender for each channel."""
-        from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.notify.channels.sender_context import SenderContext  # noqa: PLC0415  # start-up time
-
         self._history, self._clock, self._receivers = history, clock, receivers
         self.routing = _load_routes(routes)
         url = stack.enter_context(receivers.run_in_background())
@@ -128,16 +125,11 @@ class DemoNotifier:
 
     def import_results(self, results: Path) -> None:
         """Import a results directory into the history, and queue its notifications."""
-        from meshkit_chaos.notify.result_import_and_enqueue import enqueue_for_stored  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.notify.trigger_event_builders import build_results_trigger  # noqa: PLC0415  # start-up time
-
         added = self._history.add(results)
         enqueue_for_stored(self._history, [added.invocation], build_results_trigger(self.routing), now=self.now)
 
     def enqueue(self, decide: Decider) -> None:
         """Queue the notifications that ``decide`` selects, based on the current history."""
-        from meshkit_chaos.notify.result_import_and_enqueue import decide_and_enqueue  # noqa: PLC0415  # start-up time
-
         with self._history.database.writing() as connection:
             decide_and_enqueue(connection, decide, area=MAIN_AREA, now=self.now)
 
@@ -146,9 +138,6 @@ class DemoNotifier:
 
         ``outage`` and ``rejected`` make the webhook receivers simulate an outage or a rejection.
         """
-        from meshkit_chaos.notify.outbox import Outbox  # noqa: PLC0415  # start-up time
-        from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions  # noqa: PLC0415  # start-up time
-
         self._receivers.away, self._receivers.refuses = _OUTAGE_REQUESTS if outage else 0, rejected
         outbox, observer = Outbox(self._history.database, now=self.now), RecordingObserver()
         settings = WorkerOptions(rng=lambda: 0.5, worker="demo")
@@ -159,8 +148,6 @@ class DemoNotifier:
 
     def _drain_channel(self, worker: ChannelWorker) -> None:
         """Deliver one channel's notifications, advancing the simulated clock until none remain or the retry period ends."""
-        from meshkit_chaos.notify.outbox_claims import Wait  # noqa: PLC0415  # start-up time
-
         deadline = self._clock.wall_ns() + _RETRY_PERIOD_NS
         while (step := worker.step()) is not None:
             pause = step.until - step.at if isinstance(step, Wait) else 10**8
@@ -171,8 +158,6 @@ class DemoNotifier:
 
 def _load_routes(routes: Path) -> Routing:
     """Load the notification routing rules from the demo's routes file."""
-    from meshkit_chaos.notify.routes_loader import load_routing  # noqa: PLC0415  # start-up time
-
     value = load_routing(routes.read_bytes(), path=routes.name).value
     assert value is not None, "our own file"
     return value

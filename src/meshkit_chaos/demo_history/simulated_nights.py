@@ -5,17 +5,22 @@ gradual slowdown that exceeds it, and a rare failure that becomes frequent. It a
 evidence, a night that starts with an unhealthy system, missing nights, and a release branch without the regressions. Every
 random value is determined by the night, the scenario and the repeat, so all generated histories are equal except for dates and
 ids.
+
+``meshkit-chaos run`` knows nothing of this script. It reproduces a run's verdict from the seed: see ``choose_run_seed``.
 """
 
 from __future__ import annotations
 
 import hashlib
+import itertools
 from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.scenario.scenario_test_model import HealthGauge, World, WorldSeries, WorldWindow
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.plan.target_selection import choose_targets
+from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.scenario.scenario_test_model import World, WorldWindow
 from meshkit_chaos.slo import Duration
 
 NIGHT_COUNT: Final = 90
@@ -47,15 +52,9 @@ _TYPICAL_RECOVERY_S: Final = {
     "rebalanced-after-restart": 3.0,
     "replica-catches-up": 1.4,
 }
-_SERIES: Final = tuple(
-    WorldSeries(labels=make_labels(name, {}), value=HealthGauge(good=good, bad=bad))
-    for name, good, bad in (
-        ("mesh_members_seen", 3.0, 2.0),
-        ("mesh_shards_unowned", 0.0, 4.0),
-        ("mesh_shards_imbalance", 0.0, 3.0),
-        ("mesh_replicas_in_sync", 3.0, 2.0),
-    )
-)
+_LIMITS_S: Final = {"rebalanced-after-restart": 8, "replica-catches-up": 4}
+"""The limits of the scenarios that can fail, as in the scenario file."""
+_PASSING_TARGET, _FAILING_TARGET = "node-1", "node-3"
 
 
 class Night(Struct, frozen=True, kw_only=True):
@@ -106,16 +105,23 @@ def fake_commit_hash(number: int, branch: str = "main") -> str:
     return hashlib.sha1(label.encode(), usedforsecurity=False).hexdigest()
 
 
+def describe_binary(night: Night) -> BinaryFacts:
+    """Return the made-up binary of a night's build. It grows a little with every build, and by 2 MB with version 1.1."""
+    size = 24_000_000 + 9_000 * night.build + round(8_000 * _pseudo_random(night, "size", 1))
+    return BinaryFacts(
+        name="mesh",
+        path="out/mesh",
+        digest=hashlib.sha256(night.commit.encode()).hexdigest(),
+        size=size + (2_000_000 if night.build >= VERSION_1_1_NIGHT else 0),
+        format="elf",
+        binary_class="native",
+        executable=True,
+    )
+
+
 def build_world(night: Night, scenario: str, repeat: int) -> World:
     """Return the simulated system's behaviour for one run, including how long it takes to recover from the fault."""
-    noise = _pseudo_random(night, scenario, repeat)
-    recovery_s = _TYPICAL_RECOVERY_S[scenario] * (0.85 + 0.3 * noise)
-    if scenario in ("leader-killed", "leader-paused") and night.build >= STEP_CHANGE_BUILD:
-        recovery_s *= 2
-    if scenario == "rebalanced-after-restart" and night.build >= GRADUAL_CHANGE_BUILD:
-        recovery_s *= 1.03 ** (night.build - GRADUAL_CHANGE_BUILD)
-    if scenario == "replica-catches-up" and _should_replica_fail(night, repeat):
-        recovery_s = 5.5
+    recovery_s = recovery_seconds(night, scenario, repeat)
     outage = (WorldWindow(lasting=Duration(round(recovery_s * _SECOND))),)
     main = night.branch == "main"
     return World(
@@ -125,8 +131,38 @@ def build_world(night: Night, scenario: str, repeat: int) -> World:
         if main and SCRAPE_FAILURES.get(night.number) == scenario
         else (),
         two_leaders=(WorldWindow(mark="start"),) if main and SPLIT_BRAINS.get(night.number) == scenario else (),
-        series=_SERIES,
     )
+
+
+def recovery_seconds(night: Night, scenario: str, repeat: int) -> float:
+    """Return how long the simulated system takes to recover from the fault of one run."""
+    recovery_s = _TYPICAL_RECOVERY_S[scenario] * (0.85 + 0.3 * _pseudo_random(night, scenario, repeat))
+    if scenario in ("leader-killed", "leader-paused") and night.build >= STEP_CHANGE_BUILD:
+        recovery_s *= 2
+    if scenario == "rebalanced-after-restart" and night.build >= GRADUAL_CHANGE_BUILD:
+        recovery_s *= 1.03 ** (night.build - GRADUAL_CHANGE_BUILD)
+    if scenario == "replica-catches-up" and _should_replica_fail(night, repeat):
+        recovery_s = 5.5
+    return recovery_s
+
+
+def choose_run_seed(night: Night, plan: Plan, repeat: int) -> int:
+    """Return a seed with which the unscripted simulation gives the verdict that the script gives this run.
+
+    The seed chooses the fault's target, and the scenario file explains how the target decides the verdict.
+    """
+    scenario = plan.scenario
+    if scenario.id not in _LIMITS_S:
+        return plan.seed
+    fails = recovery_seconds(night, scenario.id, repeat) > _LIMITS_S[scenario.id]
+    wanted = (_FAILING_TARGET if fails else _PASSING_TARGET,)
+
+    def hits_wanted(seed: int) -> bool:
+        return choose_targets((_PASSING_TARGET, _FAILING_TARGET), count=1, seed=seed, node=plan.nodes[0].id) == wanted
+
+    # The command that reproduces a run also runs the scenario's repeats, each with the next seed.
+    seeds = itertools.count(1000 * night.number + 100 * repeat)
+    return next(seed for seed in seeds if all(map(hits_wanted, range(seed, seed + scenario.repeats.up_to))))
 
 
 def _should_replica_fail(night: Night, repeat: int) -> bool:

@@ -1,4 +1,8 @@
 # The scenarios for `meshkit-chaos demo --history`. They cover five modules of a simulated system.
+#
+# The simulation has a leader but no gossip, shards or replicas, so the other indicators are stand-ins. `balanced` and
+# `in-sync` write through node-3. Their scenarios pass when the seed chooses node-1, the leader, which is soon replaced. They
+# fail when the seed chooses node-3, which stays away for the whole `hold`.
 version: 1
 environment: simulated-mesh.yaml
 
@@ -9,10 +13,20 @@ defaults:
 
 indicators:
   one-leader: {promql: sum(etcd_server_is_leader), good: "== 1", description: exactly one member says that it leads}
-  all-seen: {promql: min(mesh_members_seen), good: "== 3", description: every member knows all others}
-  shards-owned: {promql: sum(mesh_shards_unowned), good: "== 0", description: every shard has an owner}
-  balanced: {promql: max(mesh_shards_imbalance), good: "<= 1", description: no member has more than one shard too many}
-  in-sync: {promql: min(mesh_replicas_in_sync), good: "== 3", description: every replica has every write}
+  all-seen: {promql: sum(etcd_server_is_leader), good: "== 1", description: every member knows all others}
+  shards-owned: {promql: sum(etcd_server_is_leader), good: "== 1", description: every shard has an owner}
+  balanced:
+    description: no member has more than one shard too many
+    probe:
+      http: {method: POST, url: "http://node-3:${member.port.client}/v3/kv/put", body: "{}"}
+      every: 250ms
+      need: any
+  in-sync:
+    description: every replica has every write
+    probe:
+      http: {method: POST, url: "http://node-3:${member.port.client}/v3/kv/put", body: "{}"}
+      every: 250ms
+      need: any
 
 scenarios:
   - id: leader-killed
@@ -40,7 +54,7 @@ scenarios:
     owner: control-plane
     modules: [gossip]
     steps:
-      - {fault: kill, id: member-dies, target: {not_role: leader, count: 1}, hold: 4s}
+      - {fault: kill, id: member-dies, target: {role: leader}, hold: 4s}
     objectives:
       - {converge: all-seen, within: 3s}
 
@@ -51,7 +65,7 @@ scenarios:
     modules: [shards]
     tags: [smoke]
     steps:
-      - {fault: kill, id: owner-dies, target: {not_role: leader, count: 1}, hold: 7s}
+      - {fault: kill, id: owner-dies, target: {role: leader}, hold: 7s}
     objectives:
       - {converge: shards-owned, within: 6s}
 
@@ -60,7 +74,7 @@ scenarios:
     owner: data-plane
     modules: [rebalancer, shards]
     steps:
-      - {fault: restart, id: member-restarts, target: {not_role: leader, count: 1}}
+      - {fault: stop, id: member-restarts, target: {names: [node-1, node-3], count: 1}, hold: 9s}
     objectives:
       - {converge: balanced, within: 8s}
 
@@ -71,6 +85,6 @@ scenarios:
     repeats: {up_to: 3, fail_at: 2}
     spread: 0s # no need to vary the injection time: this system has no lease or other cycle
     steps:
-      - {fault: pause, id: replica-freezes, target: {not_role: leader, count: 1}, hold: 5s}
+      - {fault: pause, id: replica-freezes, target: {names: [node-1, node-3], count: 1}, hold: 5s}
     objectives:
       - {converge: in-sync, within: 4s}

@@ -1,4 +1,4 @@
-# A simulated system in virtual time. `meshkit-chaos demo --history` sets its behaviour for each nightly run.
+# A simulated system in virtual time. `meshkit-chaos demo --history` scripts its recovery times for each nightly run.
 version: 1
 name: simulated-mesh
 kind: simulated
