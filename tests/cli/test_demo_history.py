@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import html
 import json
+import re
 import shlex
 import subprocess
+from contextlib import chdir
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -12,12 +16,23 @@ import pytest
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_source_assembly import build_sources
+from meshkit_chaos.dashboard.shared.page_url_paths import run_page
 from meshkit_chaos.demo_history.notifications import WebhookReceivers
-from meshkit_chaos.demo_history.simulated_nights import NIGHT_COUNT, OVERRIDE_NIGHT, RELEASE_NIGHTS, fake_commit_hash
+from meshkit_chaos.demo_history.simulated_nights import (
+    NIGHT_COUNT,
+    OVERRIDE_NIGHT,
+    RELEASE_NIGHTS,
+    describe_binary,
+    fake_commit_hash,
+    list_nights,
+)
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.audit_log import GateLog, verify_log
+from meshkit_chaos.history.data_model import PastRun, PastScenario, ResultQuery
 from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.rerun_command_line import format_run_command
 from meshkit_chaos.notify.outbox import Outbox
+from meshkit_chaos.slo import Duration
 
 NEWEST_NIGHT_COUNT = NIGHT_COUNT - OVERRIDE_NIGHT
 
@@ -81,6 +96,83 @@ def test_demo_history_has_runs_notifications_and_decisions(tmp_path: Path, capsy
     with open_history(str(out / "chaos-history")) as history:
         read = [build_sources(history, **given, overrides_ref=ref).gate_files.overrides() for ref in ("main", None)]
     assert [one.protected for one in read] == [True, False]
+
+
+@pytest.fixture(scope="module")
+def demo(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The directory of a demo of three nights, with the exported dashboard in `site`."""
+    with chdir(tmp_path_factory.mktemp("demo")):
+        assert run(["demo", "--history", "--nights", "3", "--out", "nights"]) == 0
+        assert run(["dashboard", "export", "nights/site", "--history=nights/chaos-history"]) == 0
+        return Path("nights").absolute()
+
+
+def read_results(demo: Path) -> list[PastScenario]:
+    """Return the demo's results, newest first."""
+    with open_history(str(demo / "chaos-history")) as history:
+        return list(history.results(ResultQuery()))
+
+
+def read_run_page(demo: Path, past: PastRun) -> str:
+    return html.unescape((demo / "site" / run_page(past.run)).read_text(encoding="utf-8"))
+
+
+@pytest.mark.slow
+def test_run_page_shows_what_the_members_logged(demo: Path) -> None:
+    """The logs tell of the start, the fault, the election and the recovery."""
+    result = next(result for result in read_results(demo) if result.scenario == "leader-killed")
+    page = read_run_page(demo, result.runs[0])
+    for line in (
+        f"starting mesh 1.2 ({result.subject['commit'][:7]})",
+        "connection to node-1 reset by peer",
+        "leader election started",
+        "became leader in term 2",
+        "the leader is node-2",
+    ):
+        assert line in page
+
+
+@pytest.mark.slow
+def test_every_build_has_a_binary_and_stays_simulated(demo: Path) -> None:
+    """The Binaries page lists a digest for each commit, and no result counts as evidence about a real build."""
+    results = read_results(demo)
+    digests = {binary.digest for result in results for past in result.runs for binary in past.executables}
+    assert len(digests) == len(list_nights(3))
+    page = (demo / "site" / "binaries.html").read_text(encoding="utf-8")
+    assert all(digest[:16] in page for digest in digests)
+    assert all(result.simulated for result in results)
+
+
+def test_binary_grows_with_one_jump() -> None:
+    """Each build of main is larger than the one before, and one is larger by more than 2 %."""
+    sizes = [describe_binary(night).size for night in list_nights() if night.branch == "main"]
+    growth = sorted(after / before for before, after in pairwise(sizes))
+    assert 1 < growth[0] <= growth[-2] < 1.02 < growth[-1]
+
+
+@pytest.mark.slow
+def test_commands_reproduce_the_verdicts(demo: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """In the demo's directory, a run's command gives its verdict. A failure has the same objective and about the same time."""
+    examples = {(result.scenario, past.verdict): (result, past) for result in read_results(demo) for past in result.runs}
+    assert {scenario for scenario, verdict in examples if verdict == "fail"} == {
+        "rebalanced-after-restart",
+        "replica-catches-up",
+    }
+    monkeypatch.chdir(demo)
+    for (scenario, verdict), (result, past) in examples.items():
+        (on_page,) = re.findall(r"<code>(meshkit-chaos run [^<]*--seed[^<]*)</code>", read_run_page(demo, past))
+        offset = [] if past.moment is None else ["--offset", str(Duration(past.moment))]
+        from_history = format_run_command(scenario, result.context, ["--seed", str(past.seed), *offset])
+        for number, command in enumerate((on_page, from_history)):
+            out = tmp_path / f"{scenario}-{verdict}-{number}"
+            assert run([*shlex.split(command)[1:], "--out", str(out)]) == {"pass": 0, "fail": 1}[verdict], command
+            if verdict == "fail":
+                with open_history(f"{out}-history", make=True) as history:
+                    history.add(out)
+                    (again,) = history.results(ResultQuery())[0].runs[0].objectives
+                (missed,) = past.objectives
+                assert (again.name, again.verdict) == (missed.name, "fail")
+                assert again.lo == pytest.approx(missed.lo, rel=0.15)
 
 
 @pytest.mark.parametrize("words", [("--nights", "3"), ("--today", "2026-11-25"), ("--history", "--nights", "91")])
