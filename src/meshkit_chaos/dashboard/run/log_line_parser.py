@@ -17,7 +17,7 @@ import msgspec
 
 Level = Literal["error", "warning", "info", "debug", ""]
 
-_MAX_LINE_LENGTH: Final = 16_384
+_MAX_SEARCHED_LENGTH: Final = 16_384
 _SECOND: Final = 10**9
 _MONTHS: Final = {
     name: number
@@ -75,7 +75,7 @@ def parse_log_line(line: str, *, reference_ns: int) -> ParsedLogLine:
 
     ``reference_ns`` is the approximate wall-clock time of the line, which supplies the year if the timestamp has none.
     """
-    plain = _ANSI.sub("", line[:_MAX_LINE_LENGTH])
+    plain = _ANSI.sub("", line[:_MAX_SEARCHED_LENGTH])
     if plain.startswith("{"):
         found = _parse_json_line(plain)
         if found is not None:
