@@ -20,8 +20,8 @@ from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS
 from meshkit_chaos.environments.external_tool_runner import capture_output
-from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import find_compose
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
+from meshkit_chaos.environments.kinds.compose.engine_client import find_compose
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 

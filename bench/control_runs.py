@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.campaign.scenario_test_runner import simulate_scenario
-from meshkit_chaos.judge.control_run_failure_attribution import SIGNIFICANCE_LEVEL, fisher_p_value
+from meshkit_chaos.judge.invocation_verdict import SIGNIFICANCE_LEVEL, fisher_p_value
 from meshkit_chaos.judge.repeated_run_verdicts import failure_probability
 from meshkit_chaos.scenario.model import Repeats
 from meshkit_chaos.scenario.scenario_test_model import World, WorldWindow

@@ -6,6 +6,7 @@ renders many pages of each kind in this process. ``anew`` is with an empty cache
 shows the gate's decision then waits for it.
 """
 
+# ruff: noqa: E402  # the tests' folders come first
 from __future__ import annotations
 
 import argparse
@@ -29,23 +30,25 @@ from synthetic_history import TABLES, Rows, SyntheticHistory
 TESTS = Path(__file__).parents[1] / "tests"
 sys.path[:0] = [str(TESTS / room) for room in ("history",)]
 
-from postgres_server import run_postgres  # noqa: E402  # the tests' folders come first
+from postgres_server import run_postgres
 
-from meshkit_chaos.clock import ManualClock  # noqa: E402  # as above
-from meshkit_chaos.dashboard.cache import CachedReader  # noqa: E402  # as above
-from meshkit_chaos.dashboard.data_source_assembly import LiveSources  # noqa: E402  # as above
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources  # noqa: E402  # as above
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds  # noqa: E402  # as above
-from meshkit_chaos.dashboard.page_router import Site  # noqa: E402  # as above
-from meshkit_chaos.dashboard.server.json_api_endpoints import ENDPOINTS, Api, call_endpoint  # noqa: E402  # as above
-from meshkit_chaos.dashboard.server.startup import GC_THRESHOLDS  # noqa: E402  # the tests' folders come first
-from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import preload_msgspec_types  # noqa: E402  # as above
-from meshkit_chaos.dashboard.shared import page_url_paths  # noqa: E402  # as above
-from meshkit_chaos.gate.policy_loader import load_policy  # noqa: E402  # as above
-from meshkit_chaos.history.database import Database, open_postgres, open_sqlite  # noqa: E402  # as above
-from meshkit_chaos.history.index_version import index_version  # noqa: E402  # as above
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview  # noqa: E402  # as above
-from meshkit_chaos.json_codec import encode  # noqa: E402  # as above
+from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.dashboard.cache import CachedReader
+from meshkit_chaos.dashboard.data_source_assembly import (
+    LiveSources,
+    preload_msgspec_types,
+)
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
+from meshkit_chaos.dashboard.page_router import Site
+from meshkit_chaos.dashboard.server.json_api_endpoints import ENDPOINTS, Api, call_endpoint
+from meshkit_chaos.dashboard.server.startup import GC_THRESHOLDS
+from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.gate.policy_loader import load_policy
+from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
+from meshkit_chaos.history.index_version import index_version
+from meshkit_chaos.history.result_overview_queries import DatabaseOverview
+from meshkit_chaos.json_codec import encode
 
 POLICY = b"""version: 1
 match: commit

@@ -95,9 +95,12 @@ async def run_meshkit_chaos(url: str, samples: int, *, sliced: bool, limit: floa
     from meshkit_chaos.clock import SystemClock  # noqa: PLC0415
     from meshkit_chaos.judge.indicator_series import series_of, to_readings  # noqa: PLC0415
     from meshkit_chaos.judge.recovery_time_estimator import RecoveryQuery, estimate_recovery  # noqa: PLC0415
-    from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets, open_server_client  # noqa: PLC0415
     from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries, RequestFailure, SourceWindow  # noqa: PLC0415
-    from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession  # noqa: PLC0415
+    from meshkit_chaos.metric_collection.metrics_server_requests import (  # noqa: PLC0415
+        ServerSession,
+        SourceSecrets,
+        open_server_client,
+    )
     from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi  # noqa: PLC0415
     from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule  # noqa: PLC0415
     from meshkit_chaos.run_journal.completed_run_data import Record  # noqa: PLC0415

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from meshkit_chaos.faults import LinkPolicy, Shape, Unshape
-from meshkit_chaos.network.isolated_subnet_addresses import assign_addresses
+from meshkit_chaos.network.control_socket_messages import assign_addresses
 from meshkit_chaos.network.namespace_control_client import IsolatedNetwork
 from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 from meshkit_chaos.slo import Duration, Ratio

@@ -18,7 +18,7 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "promql"))
 from prometheus_server import PrometheusServer
 
 from meshkit_chaos.promql import EvaluationSettings, Evaluator, Series, make_labels, parse
-from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.run_journal.sample_rows import Samples
 
 S = 10**9
 STEP = 5 * S

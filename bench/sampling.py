@@ -8,7 +8,7 @@ import time
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.metric_collection import MetricFilter, Scraper, create_scrape_client, parse_page
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Duration
 
 LINES = 1250

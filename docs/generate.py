@@ -26,11 +26,11 @@ from meshkit_chaos.cli.app import cli
 from meshkit_chaos.faults import CATALOGUE, Fault, LinkPolicy, PacketCounts, member_action_types
 from meshkit_chaos.gate.json_schema_and_reference import gate_reference
 from meshkit_chaos.notify.channels.webhook.sender import webhook_schema_json
-from meshkit_chaos.notify.routes_schema_and_reference import notify_reference
-from meshkit_chaos.project.schema_and_reference import project_reference
+from meshkit_chaos.notify.routes_file_yaml_keys import notify_reference
+from meshkit_chaos.project.yaml_keys import project_reference
 from meshkit_chaos.promql import supported_subset
 from meshkit_chaos.promql.syntax_tree import ARITHMETIC, COMPARISONS, SET_OPERATORS
-from meshkit_chaos.report.gate_json import decision_schema_json
+from meshkit_chaos.report.gate_junit import decision_schema_json
 from meshkit_chaos.report.verdict_json import verdict_schema_json
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.executable_info import BinaryFacts

@@ -11,14 +11,14 @@ from dataclasses import dataclass, field
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.promql.series_and_storage_types import make_labels
-from meshkit_chaos.run_journal.host_metric_names import (
+from meshkit_chaos.run_journal.in_memory_sample_store import Sample
+from meshkit_chaos.run_journal.sample_rows import (
     CPU_SECONDS,
     DISK_BYTES,
     MEMBER_WAIT_SECONDS,
     MEMORY_BYTES,
     PRESSURE_SECONDS,
 )
-from meshkit_chaos.run_journal.in_memory_sample_store import Sample
 
 CORES = 2
 GIB = 2**30

@@ -15,7 +15,7 @@ from made_up_repository import MadeUpRepository, election_timeout_header
 from msgspec import structs
 
 from meshkit_chaos.bisect.affected_scenarios import parse_module_table
-from meshkit_chaos.bisect.commit_run_store import TrialStore
+from meshkit_chaos.bisect.search_loop import TrialStore
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, open_commit_runner
 from meshkit_chaos.cli.app import cli, run
 from meshkit_chaos.commit_builds.git_repository import SourceRepository

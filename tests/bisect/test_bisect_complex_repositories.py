@@ -15,7 +15,7 @@ from meshkit_chaos.bisect.search_report import collect_search_notes, describe_ou
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, open_commit_runner
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.commit_builds.commit_range import CommitRange
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_history
 
 Capture = pytest.CaptureFixture[str]
 OPTIONS = CommitOptions(

@@ -13,8 +13,8 @@ from virtual_runs import INDICATORS, Staged, parse_test_environment, parse_test_
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.indicator_calibration.indicator_reactions import evaluate_reaction
 from meshkit_chaos.indicator_calibration.outage_scenarios import default_hold
-from meshkit_chaos.indicator_calibration.results import CalibrationResult
 from meshkit_chaos.indicator_calibration.runner import Calibration, calibrate
+from meshkit_chaos.indicator_calibration.text_report import CalibrationResult
 from meshkit_chaos.plan import capabilities_of
 from meshkit_chaos.run_journal.completed_run_data import fault_windows
 from meshkit_chaos.run_journal.stored_run_reader import read_record

@@ -8,7 +8,7 @@ import pytest
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
-from meshkit_chaos.history.current_project import detect_project
+from meshkit_chaos.history.project_identity_and_namespaces import detect_project
 from meshkit_chaos.project.file_editor import set_keys
 from meshkit_chaos.project.lookup import current_project
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from in_process_cli import command
 
-from meshkit_chaos.environments.output_tail import output_tail
+from meshkit_chaos.environments.external_tool_runner import output_tail
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.text_files import single_value
 

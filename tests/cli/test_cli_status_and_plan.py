@@ -16,7 +16,7 @@ from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.environments.state_directory import OPEN_RUN, EnvironmentState, save_state, take_lease
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.run_command_orchestration import choose_results_directory
-from meshkit_chaos.network.host_support import require_network_support
+from meshkit_chaos.network.namespace_control_client import require_network_support
 from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 

@@ -29,8 +29,8 @@ from meshkit_chaos.demo_history.simulated_nights import (
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.gate.audit_log import GateLog, verify_log
 from meshkit_chaos.history.data_model import PastRun, PastScenario, ResultQuery
-from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.rerun_command_line import format_run_command
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.notify.outbox import Outbox
 from meshkit_chaos.slo import Duration
 

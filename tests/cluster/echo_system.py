@@ -18,7 +18,7 @@ from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.input_files import load_environment_file, load_scenarios_for
-from meshkit_chaos.network.namespace_and_tun_syscalls import CLONE_NEWNET, OWN_NETWORK, enter_namespace
+from meshkit_chaos.network.namespaces import CLONE_NEWNET, OWN_NETWORK, enter_namespace
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.slo import Duration
 

@@ -18,7 +18,7 @@ from meshkit_chaos.faults import (
     Start,
     Stop,
 )
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]

@@ -11,11 +11,11 @@ from cluster_access import eventually
 from echo_system import HELPER, RESTRICTED, EchoSystem, budget, container, service, step, workload
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import build_pod_selector
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import build_pod_selector
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NETWORK_CHAOS, POD_CHAOS, POD_NETWORKS, PODS
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import load_context
-from meshkit_chaos.environments.kinds.kubernetes.client.websocket import ChannelSocket
+from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import ChannelSocket
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import explain_not_admitted
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import as_root_with, build_network_helper

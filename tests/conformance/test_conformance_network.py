@@ -18,7 +18,7 @@ from meshkit_chaos.environments.kinds.process.member_impairments import conditio
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, LeverCall
-from meshkit_chaos.network.host_support import require_network_support
+from meshkit_chaos.network.namespace_control_client import require_network_support
 from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]

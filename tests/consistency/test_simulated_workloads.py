@@ -18,7 +18,7 @@ from meshkit_chaos.campaign.scenario_test_runner import simulate_scenario
 from meshkit_chaos.environments.kinds.simulated.scenario_test_environment import ScriptedEnvironment
 from meshkit_chaos.environments.kinds.simulated.workload_store import SimulatedClient, WorkloadStore
 from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.project_store_opener import read_history
+from meshkit_chaos.history.storage_url_opener import read_history
 from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.metric_collection.prober import Prober
 from meshkit_chaos.report.console import _describe_other_objectives

@@ -13,8 +13,7 @@ from meshkit_chaos.cli.app import run
 from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
 from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
 from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import find_compose
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, choose_api_version
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, choose_api_version, find_compose
 from meshkit_chaos.environments.kinds.compose.fault_requirements import QDISCS_BY_FAULT
 from meshkit_chaos.environments.kinds.compose.project_isolation import (
     ServiceOverrides,

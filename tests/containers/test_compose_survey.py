@@ -10,13 +10,13 @@ import pytest
 
 from meshkit_chaos.environments.command_allowlist import CommandUse
 from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.host_port_references import require_host_ports
 from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
     describe_outside_references,
     find_command_conflicts,
     find_host_name_conflicts,
     find_saved_addresses,
 )
+from meshkit_chaos.environments.kinds.compose.project_survey import require_host_ports
 from meshkit_chaos.environments.kinds.compose.shared_data import find_shared_places
 
 PUBLISHER = {"ports": [{"published": "7001", "target": 1}, {"published": "7002-7003", "target": 2}]}

@@ -7,8 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import ResourceUsage
-from meshkit_chaos.environments.kinds.compose.resource_limits import _lacks_statistics
+from meshkit_chaos.environments.kinds.compose.resource_limits import ResourceUsage, _lacks_statistics
 
 
 @pytest.mark.parametrize(

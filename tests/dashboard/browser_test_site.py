@@ -36,7 +36,7 @@ from meshkit_chaos.json_codec import encode
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
 from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.notify.sparkline import Message
 from meshkit_chaos.report.shared_labels_and_formats import URGENCY
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.slo import Duration

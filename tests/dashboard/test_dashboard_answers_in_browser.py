@@ -16,7 +16,7 @@ from test_dashboard_readiness import ALL, SITUATIONS, delivery, drifting_nights,
 from meshkit_chaos.dashboard.data_source_assembly import LiveSources
 from meshkit_chaos.dashboard.server.app import ServerComponents
 from meshkit_chaos.dashboard.server.startup import build_server_parts
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_history
 
 pytestmark = pytest.mark.slow
 

@@ -20,7 +20,7 @@ from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES, select_detai
 from meshkit_chaos.dashboard.scenario.whole_history import MAX_PERIODS
 from meshkit_chaos.history.data_model import PastScenario, RunContext
 from meshkit_chaos.history.index_locks_and_writes import put_invocation
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 
 

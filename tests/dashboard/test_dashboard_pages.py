@@ -25,7 +25,7 @@ from meshkit_chaos.history.overview_table_cells import summarise_as_cell
 from meshkit_chaos.history.result_overview_queries import DatabaseOverview
 from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
 from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.notify.sparkline import Message
 
 NIGHTLY_POLICY = b"""version: 1
 match: commit

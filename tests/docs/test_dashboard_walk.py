@@ -27,7 +27,7 @@ from meshkit_chaos.demo_history.simulated_nights import (
     list_nights,
 )
 from meshkit_chaos.history.data_model import PastInvocation
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.notify.outbox import Outbox
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(1200)]

@@ -21,7 +21,7 @@ from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.judge.exit_code import DIRTY, FAIL, PASS, UNDECIDED
+from meshkit_chaos.judge.verdict_and_finding_types import DIRTY, FAIL, PASS, UNDECIDED
 from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 from meshkit_chaos.project.cluster_list import load_matrix

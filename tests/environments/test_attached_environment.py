@@ -27,7 +27,7 @@ from meshkit_chaos.execution.persistent_environment_runs import attach_environme
 from meshkit_chaos.faults import Kill, MemberState, Pause, Resume, Start
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.run.member_restart_timing import detect_start
+from meshkit_chaos.run.failed_start_detection import detect_start
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.stored_run_reader import read_record

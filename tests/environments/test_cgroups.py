@@ -11,8 +11,7 @@ from virtual_runs import parse_test_environment
 
 from meshkit_chaos.environments.kinds.process.member_impairments import MemberContext
 from meshkit_chaos.environments.kinds.process.member_impairments.cgroups import CgroupTree
-from meshkit_chaos.environments.kinds.process.member_impairments.cpu_limit import CpuLimitHandler
-from meshkit_chaos.environments.kinds.process.member_impairments.memory_limit import MemoryLimitHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.memory_limit import CpuLimitHandler, MemoryLimitHandler
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem

@@ -11,11 +11,10 @@ from urllib.parse import quote
 import pytest
 from in_process_cli import command
 
-from meshkit_chaos.environments.kinds.kubernetes.credentials_in_objects import learn_objects
-from meshkit_chaos.environments.saved_credentials import load_credentials, save_credentials
+from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import learn_objects
 from meshkit_chaos.environments.secret_redaction_and_scan import build_event_redactor, find_leaks
-from meshkit_chaos.environments.secret_resolution import build_redactor
-from meshkit_chaos.environments.shared_template_variables import with_variables
+from meshkit_chaos.environments.secret_resolution import build_redactor, load_credentials, save_credentials
+from meshkit_chaos.environments.template_substitution import with_variables
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.recorded_credentials import restore_environment
 from meshkit_chaos.input_files import load_environment_file

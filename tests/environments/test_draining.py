@@ -12,7 +12,7 @@ import pytest
 from test_process_members import run  # noqa: F401  # a fixture
 
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.member_draining import drain
+from meshkit_chaos.environments.membership_api_client import drain
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Start, Stop
 from meshkit_chaos.scenario.environment_file_model import DrainSettings

@@ -17,7 +17,6 @@ from meshkit_chaos.environments import state_directory as env_state
 from meshkit_chaos.environments.kinds.process.member_spec_resolution import free_ports, resolve_members
 from meshkit_chaos.environments.member_log_collection import collect_logs
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
-from meshkit_chaos.environments.shared_template_variables import merged_vars
 from meshkit_chaos.environments.state_directory import (
     EnvironmentState,
     MemberSpec,
@@ -29,7 +28,7 @@ from meshkit_chaos.environments.state_directory import (
     save_state,
     take_lease,
 )
-from meshkit_chaos.environments.template_substitution import render, render_check
+from meshkit_chaos.environments.template_substitution import merged_vars, render, render_check
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem, UsageError
 from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from meshkit_chaos.environments.kinds.process.member_impairments.file_damage import damage_file
+from meshkit_chaos.environments.kinds.process.member_impairments.stored_data_faults import damage_file
 from meshkit_chaos.faults import CATALOGUE, Aim
 from meshkit_chaos.faults.member_impairment_types import FileDamage
 

@@ -13,12 +13,10 @@ import pytest
 
 from meshkit_chaos.environments.kinds.process import loop_mounted_disk as disks
 from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder
-from meshkit_chaos.environments.kinds.process.member_impairments.file_damage import damage_file
-from meshkit_chaos.environments.kinds.process.member_impairments.stored_data_faults import StoredDataFaults
+from meshkit_chaos.environments.kinds.process.member_impairments.stored_data_faults import StoredDataFaults, damage_file
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.faults import Impose
-from meshkit_chaos.faults.measurement_names import Figure
-from meshkit_chaos.faults.member_impairment_types import FileDamage, PowerLoss
+from meshkit_chaos.faults.member_impairment_types import Figure, FileDamage, PowerLoss
 from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(disks.disks_unavailable_reason()), reason="needs loop devices")]

@@ -8,7 +8,7 @@ import pytest
 
 from meshkit_chaos.environments.secret_resolution import read_secret
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.scenario.environment_file_model import SecretSource
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 

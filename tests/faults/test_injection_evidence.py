@@ -6,7 +6,7 @@ import pytest
 
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState, PacketCounts, ParameterValue, Reading
 from meshkit_chaos.faults.effect_evidence import InjectionProof
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 from meshkit_chaos.run.active_injections import ActiveInjections
 
 SECOND = 10**9

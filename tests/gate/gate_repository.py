@@ -19,7 +19,7 @@ from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.dashboard.release_readiness.answers import answer_default_branch
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.report.gate_wording import format_headline
 
 TOO_STRICT: Final = scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))

@@ -25,8 +25,8 @@ from real_repository import (
 
 from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.notify.outbox import Outbox
 from meshkit_chaos.notify.recurring_failure_history import causes_of, clears_cause
 from meshkit_chaos.notify.result_import_and_enqueue import decide_and_enqueue

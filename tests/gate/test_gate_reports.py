@@ -16,8 +16,7 @@ from test_gate_properties import OVERRIDE_TEMPLATE
 
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision, Item, ItemCode, OverrideUse, Sighting
-from meshkit_chaos.report.gate_json import decision_json, decision_schema
-from meshkit_chaos.report.gate_junit import decision_junit
+from meshkit_chaos.report.gate_junit import decision_json, decision_junit, decision_schema
 from meshkit_chaos.report.gate_markdown import MIN_BUDGET, decision_markdown
 from meshkit_chaos.report.gate_text import decision_text
 

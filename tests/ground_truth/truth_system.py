@@ -17,8 +17,7 @@ from truth_cases import MEMBERS, NEEDS, Case, Trouble, TroubleKind
 from truth_oracle import Injection, Span, fewer_than, merged, overlap
 
 from meshkit_chaos.environments.http_tcp_command_checks import run_check
-from meshkit_chaos.environments.kinds.simulated.etcd_http_responses import cached_response
-from meshkit_chaos.environments.kinds.simulated.http_client import SimulatedHttpClient
+from meshkit_chaos.environments.kinds.simulated.etcd_http_responses import SimulatedHttpClient, cached_response
 from meshkit_chaos.environments.template_substitution import render_check
 from meshkit_chaos.environments.virtual_time import VirtualTimeLoop
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Pause, Resume, Start, Stop

@@ -23,12 +23,11 @@ from history_builder import (
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.history.index_consistency_check import verify_history
 from meshkit_chaos.history.partial_pull import LAST_RESULTS, PartialPull
-from meshkit_chaos.history.remote_pull import pull
-from meshkit_chaos.history.remote_push import TransferReport, push
+from meshkit_chaos.history.remote_pull import TransferReport, pull, push
 from meshkit_chaos.history.s3_store import BucketStore
 from meshkit_chaos.history.storage_url_opener import open_history_at, open_remote_store
-from meshkit_chaos.history.verification_and_index_rebuild import verify_history
 
 pytestmark = pytest.mark.slow
 

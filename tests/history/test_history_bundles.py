@@ -18,8 +18,15 @@ from hypothesis import strategies as st
 from meshkit_chaos.errors import ChaosError, HistoryProblem
 from meshkit_chaos.history import evidence_archives
 from meshkit_chaos.history.bundle_evaluation import evaluate_evidence, read_bundle
-from meshkit_chaos.history.evidence_archives import collect_evidence, pack_bundle, unpack_bundle, write_evidence
-from meshkit_chaos.history.evidence_file_classification import digest, is_continuation, is_evidence
+from meshkit_chaos.history.evidence_archives import (
+    collect_evidence,
+    digest,
+    is_continuation,
+    is_evidence,
+    pack_bundle,
+    unpack_bundle,
+    write_evidence,
+)
 from thoroughness import examples
 
 ULID = "01KDVDNA006AZDBMR4JV1NWV0A"

@@ -31,10 +31,10 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.data_model import PastScenario, RunContext
 from meshkit_chaos.history.database import SCHEMA_VERSION, Database, open_postgres, open_sqlite
+from meshkit_chaos.history.index_consistency_check import rebuild_index, verify_history
 from meshkit_chaos.history.index_tables import metadata, rates
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.storage_url_opener import open_history_at
-from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 
 
 def schema_differences(database: Database) -> list[object]:

@@ -15,6 +15,7 @@ from msgspec import structs
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.file_store import FolderStore
+from meshkit_chaos.history.index_consistency_check import rebuild_index, verify_history
 from meshkit_chaos.history.notification_delivery_files import (
     DeliveryRecord,
     encode_delivery,
@@ -23,11 +24,9 @@ from meshkit_chaos.history.notification_delivery_files import (
     read_delivery,
     select_deliveries,
 )
-from meshkit_chaos.history.remote_pull import pull
-from meshkit_chaos.history.remote_push import push
+from meshkit_chaos.history.remote_pull import pull, push
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import RetentionRules, find_expired_deliveries, remove_deliveries
-from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.slo import Duration
 

@@ -11,7 +11,7 @@ from msgspec import structs
 
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.json_codec import encode, to_plain_data
-from meshkit_chaos.native_binaries.build_report import BuildReport, BuiltBinary
+from meshkit_chaos.native_binaries.build_differences import BuildReport, BuiltBinary
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 
 MESH_BINARY = BinaryFacts(

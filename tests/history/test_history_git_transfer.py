@@ -16,8 +16,7 @@ from meshkit_chaos.history.file_store import read_files
 from meshkit_chaos.history.gate_decision_file_names import decision_name
 from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, encode_delivery
 from meshkit_chaos.history.project_registry import RemoteArea
-from meshkit_chaos.history.remote_pull import pull
-from meshkit_chaos.history.remote_push import TransferReport
+from meshkit_chaos.history.remote_pull import TransferReport, pull
 from meshkit_chaos.history.storage_url_opener import open_remote_store
 
 LARGE = Random(1).randbytes(200_000)

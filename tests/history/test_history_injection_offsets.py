@@ -7,6 +7,7 @@ from pathlib import Path
 from history_builder import SPREAD, all_results, evidence_of, make_variant, open_test_history, write_results_dir
 from msgspec import structs
 
+from meshkit_chaos.history.index_consistency_check import rebuild_index, verify_history
 from meshkit_chaos.history.injection_window_grouping import (
     FIXED_OFFSET,
     describe_offsets,
@@ -16,7 +17,6 @@ from meshkit_chaos.history.injection_window_grouping import (
 )
 from meshkit_chaos.history.overview_table_cells import summarise_as_cell
 from meshkit_chaos.history.result_overview_queries import DatabaseOverview
-from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 
 SECOND = 10**9
 

@@ -29,6 +29,7 @@ from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history import member_log_archives as kept_logs
 from meshkit_chaos.history.evidence_archives import collect_evidence
 from meshkit_chaos.history.file_store import FolderStore
+from meshkit_chaos.history.index_consistency_check import rebuild_index, verify_history
 from meshkit_chaos.history.member_log_archives import (
     LogArchive,
     LogFileInfo,
@@ -39,10 +40,8 @@ from meshkit_chaos.history.member_log_archives import (
     pack_logs,
     unpack_logs,
 )
-from meshkit_chaos.history.remote_pull import pull
-from meshkit_chaos.history.remote_push import push
+from meshkit_chaos.history.remote_pull import pull, push
 from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from thoroughness import examples
 
 DAY = 86_400 * 10**9

@@ -25,13 +25,13 @@ from life_oracle import Scenario
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.gate import sources
-from meshkit_chaos.gate.history_window import pass_window
+from meshkit_chaos.gate.backtest import pass_window
 from meshkit_chaos.gate.policy_data_model import FailureLimit, Policy, Requirement
 from meshkit_chaos.history import partial_pull
 from meshkit_chaos.history.evidence_archives import collect_evidence, invocation_of
 from meshkit_chaos.history.file_store import FolderStore
 from meshkit_chaos.history.member_log_archives import log_archive_name
-from meshkit_chaos.history.remote_push import push
+from meshkit_chaos.history.remote_pull import push
 from meshkit_chaos.notify.recurring_failure_history import BRANCH_RESULT_LIMIT, TOTAL_RESULT_LIMIT
 from meshkit_chaos.slo import Duration
 

@@ -24,8 +24,7 @@ from in_process_cli import command
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history.file_store import FolderStore
 from meshkit_chaos.history.git_branch_store import GitBranchStore
-from meshkit_chaos.history.remote_pull import pull
-from meshkit_chaos.history.remote_push import TransferReport, push
+from meshkit_chaos.history.remote_pull import TransferReport, pull, push
 from meshkit_chaos.history.storage_url_opener import open_remote_store
 
 NO_GIT_CONFIG = {"GIT_CONFIG_NOSYSTEM": "1", "GIT_CONFIG_GLOBAL": os.devnull}

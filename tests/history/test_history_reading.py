@@ -23,8 +23,7 @@ from meshkit_chaos.history.data_model import (
     ResultQuery,
 )
 from meshkit_chaos.history.in_memory import HistoryAsOf, MemoryHistory
-from meshkit_chaos.history.index_reader import IndexReader
-from meshkit_chaos.history.lazy_run_loader import LazyReader
+from meshkit_chaos.history.index_reader import IndexReader, LazyReader
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.scenario_renames import RenamingReader
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName

@@ -25,11 +25,11 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.history import index_tables as t
 from meshkit_chaos.history.file_store import FolderStore
+from meshkit_chaos.history.index_consistency_check import rebuild_index, verify_history
 from meshkit_chaos.history.invocation_records import encode_record
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.run_invalidations import is_mark
 from meshkit_chaos.history.stored_files import StoredFiles
-from meshkit_chaos.history.verification_and_index_rebuild import rebuild_index, verify_history
 from meshkit_chaos.report.verdict_json import encode_verdict
 from unpacking import untar
 

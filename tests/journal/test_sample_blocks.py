@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.promql.series_and_storage_types import STALE, Series, is_stale, make_labels
 from meshkit_chaos.run_journal.sample_block_codec import Block, decode_block, encode_block, join_blocks
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 
 
 def bits(value: float) -> bytes:

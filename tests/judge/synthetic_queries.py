@@ -13,7 +13,7 @@ from meshkit_chaos.indicators import IndicatorPoint, IndicatorTracker, JournalFa
 from meshkit_chaos.promql import Series, is_stale
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.run_journal.sample_rows import Samples
 from meshkit_chaos.slo import Band, Indicator
 
 WALL_S = 1_767_274_620

@@ -12,7 +12,7 @@ from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Indicator, Objective
 
 EVERY_MS = 200

@@ -5,7 +5,7 @@ from __future__ import annotations
 from synthetic_run import CONVERGE, ERRORS, ONE_LEADER, T0, S, SyntheticRun, leader_killed
 
 from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.report.plot_downsampling import find_state_periods
+from meshkit_chaos.report.indicator_plot import find_state_periods
 from meshkit_chaos.report.report_data import build_run_report
 
 

@@ -14,7 +14,7 @@ from meshkit_chaos.promql import make_labels
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_data_types import Round, Samples
+from meshkit_chaos.run_journal.sample_rows import Round, Samples
 from meshkit_chaos.slo import Band, Indicator
 
 WARNING = "the metrics source warns that its response may be incomplete: No StoreAPIs matched"

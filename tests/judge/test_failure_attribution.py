@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 from synthetic_injections import make_injection_verdict
 
 from meshkit_chaos.gate.exact_statistics import fisher_p_value as fisher
-from meshkit_chaos.judge.control_run_failure_attribution import SIGNIFICANCE_LEVEL, attribute_failures
-from meshkit_chaos.judge.control_run_failure_attribution import fisher_p_value as by_chance
+from meshkit_chaos.judge.invocation_verdict import SIGNIFICANCE_LEVEL, attribute_failures
+from meshkit_chaos.judge.invocation_verdict import fisher_p_value as by_chance
 from meshkit_chaos.scenario.model import Repeats
 
 ROOT = Path(__file__).parents[2]

@@ -7,7 +7,7 @@ import pytest
 from meshkit_chaos.indicators.incomplete_probe_evaluation import value_despite_missing_results
 from meshkit_chaos.promql.series_and_storage_types import make_labels
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Indicator
 
 

@@ -8,7 +8,7 @@ from synthetic_run import CONVERGE, MS, T0, S, SyntheticRun, leader_killed, with
 
 from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.gateway_outage_finder import GATEWAY
+from meshkit_chaos.run_journal.completed_run_data import GATEWAY
 from meshkit_chaos.slo import Duration
 
 

@@ -16,7 +16,7 @@ from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Verdict
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
-from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.run_journal.sample_rows import Samples
 from meshkit_chaos.slo import Duration
 from thoroughness import examples
 

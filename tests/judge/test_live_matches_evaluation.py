@@ -17,7 +17,7 @@ from meshkit_chaos.promql import make_labels
 from meshkit_chaos.run.live_indicators import LiveIndicators
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples, Recorder, Sample
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck
 
 PROBE = Probe(name="writes", check=TcpCheck(address="x:1"), every=Duration(2 * S), timeout=Duration(S))

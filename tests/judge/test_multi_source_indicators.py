@@ -15,7 +15,7 @@ from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck
 from thoroughness import examples
 

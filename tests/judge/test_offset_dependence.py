@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from meshkit_chaos.judge.injection_offset_dependence import MIN_INJECTIONS, SIGNIFICANCE_LEVEL, depends_on_offset
+from meshkit_chaos.judge.injection_offset_coverage import MIN_INJECTIONS, SIGNIFICANCE_LEVEL, depends_on_offset
 from meshkit_chaos.plan import seeded_injection_offset
 from meshkit_chaos.slo import Duration
 

@@ -9,7 +9,7 @@ from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_data_types import OverlappingPod, Round
+from meshkit_chaos.run_journal.sample_rows import OverlappingPod, Round
 from meshkit_chaos.slo import Band, Indicator
 
 LABELS = make_labels("x", {"member": "m"})

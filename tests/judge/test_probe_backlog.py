@@ -11,7 +11,7 @@ from meshkit_chaos.promql import make_labels
 from meshkit_chaos.run.live_indicators import LiveIndicators
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Duration, HttpCheck, Indicator, Probe
 
 

@@ -9,7 +9,7 @@ import pytest
 from meshkit_chaos.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.promql.series_and_storage_types import STALE, Series
-from meshkit_chaos.run_journal.sample_data_types import Round, Samples
+from meshkit_chaos.run_journal.sample_rows import Round, Samples
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe
 from meshkit_chaos.slo.probe import TcpCheck
 

@@ -11,7 +11,7 @@ from synthetic_run import SERVER_DESCRIBED, T0, S, Value, with_events
 
 from meshkit_chaos.promql import Series, make_labels
 from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.run_journal.sample_rows import Samples
 
 PAGE: dict[str, Value] = {
     "ready": lambda member, at: 1.0,

@@ -14,7 +14,7 @@ from meshkit_chaos.judge.indicator_series import series_of
 from meshkit_chaos.promql import make_labels
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Indicator
 
 EVERY_MS, ROUNDS = 200, 70

@@ -6,7 +6,7 @@ import pytest
 
 from meshkit_chaos.indicators.scrape_completeness_checks import expected_absent_members
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 
 TIMEOUT, REFUSED, PROMETHEUS = "no whole answer within 200ms", "connection refused", "its scrape failed (up is not 1)"
 

@@ -15,7 +15,7 @@ from meshkit_chaos.judge.stay_within_threshold_objectives import SampleSpan, Tol
 from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import PhaseSpan
-from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.run_journal.sample_rows import Samples
 from meshkit_chaos.slo import Duration, Goodness, Objective, Ratio
 from thoroughness import examples
 

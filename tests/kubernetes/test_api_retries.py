@@ -10,7 +10,7 @@ import pytest
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.credentials import ApiConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
 from meshkit_chaos.environments.virtual_time import VirtualTimeLoop
 from meshkit_chaos.errors import EnvironmentProblem

@@ -20,7 +20,7 @@ from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, load_context
-from meshkit_chaos.environments.kinds.process.certificates.authority import (
+from meshkit_chaos.environments.kinds.process.certificates.store import (
     CertificatePair,
     Validity,
     issue_certificate,

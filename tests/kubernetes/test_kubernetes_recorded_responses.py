@@ -21,8 +21,11 @@ from kube_test_cluster import (
 )
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import find_active_layers
-from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import explain_not_injected, is_injected
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import (
+    explain_not_injected,
+    find_active_layers,
+    is_injected,
+)
 from meshkit_chaos.environments.kinds.kubernetes.actions.kill_and_stop import find_exit_code
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig

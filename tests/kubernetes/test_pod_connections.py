@@ -13,9 +13,9 @@ from kube_test_cluster import (
 )
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.credentials import ApiConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
-from meshkit_chaos.environments.kinds.kubernetes.client.pod_proxy import PodProxy
+from meshkit_chaos.environments.kinds.kubernetes.pod_connections import PodProxy
 from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.slo import HttpCheck
 

@@ -6,7 +6,7 @@ import pytest
 
 from meshkit_chaos.clock import ManualClock, format_iso
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
+from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import PodStartTimes
 
 S = 10**9
 WALL = 1_767_225_600 * S

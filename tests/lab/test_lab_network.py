@@ -17,7 +17,7 @@ from meshkit_chaos.environments.environment_from_saved_state import open_environ
 from meshkit_chaos.environments.persistent_registry import environment_folder
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import SWITCH
-from meshkit_chaos.network.host_support import require_network_support
+from meshkit_chaos.network.namespace_control_client import require_network_support
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 

@@ -15,7 +15,7 @@ import pytest
 from lab_runs import LabRun, Sandbox, assert_undone, let_pass, wait_for
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.syscalls import pidfd_open
+from meshkit_chaos.environments.process_lookup_by_marker import pidfd_open
 from meshkit_chaos.faults import Resume
 from meshkit_chaos.run.watchdog_main import HeartbeatMonitor, _watch_runner, earliest_deadline
 from meshkit_chaos.run_journal import events as ev

@@ -13,17 +13,15 @@ from fake_prometheus import FakePrometheus
 from virtual_time import VirtualLoop, run_virtually
 
 from meshkit_chaos.metric_collection.loopback_http_server import Handler, Request
-from meshkit_chaos.metric_collection.metrics_server_auth import ServerClient, SourceSecrets
 from meshkit_chaos.metric_collection.metrics_server_interface import SourceApi
 from meshkit_chaos.metric_collection.metrics_server_poller import ExternalSource, FetchConfig
-from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession
+from meshkit_chaos.metric_collection.metrics_server_requests import ServerClient, ServerSession, SourceSecrets
 from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi
 from meshkit_chaos.metric_collection.promql_selector_builder import build_selectors
 from meshkit_chaos.promql import make_labels, parse
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_data_types import Round
-from meshkit_chaos.run_journal.sample_rows import TimedSamples
+from meshkit_chaos.run_journal.sample_rows import Round, TimedSamples
 from meshkit_chaos.scenario.metrics_server_settings import ExternalMetrics, ServerAccess
 from meshkit_chaos.slo import Duration
 

@@ -21,8 +21,13 @@ from metric_source_harness import (
 from virtual_time import VirtualLoop
 
 from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.metric_collection.grafana_api import GrafanaProxy, GrafanaQuery, create_grafana_api
-from meshkit_chaos.metric_collection.grafana_frames import UnusableResponse, parse_frames
+from meshkit_chaos.metric_collection.grafana_frames import (
+    GrafanaProxy,
+    GrafanaQuery,
+    UnusableResponse,
+    create_grafana_api,
+    parse_frames,
+)
 from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request
 from meshkit_chaos.metric_collection.metrics_server_interface import SourceWindow
 from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession

@@ -9,7 +9,7 @@ import pytest
 
 from meshkit_chaos.metric_collection.machine_load import LocalMachine
 from meshkit_chaos.promql.series_and_storage_types import label
-from meshkit_chaos.run_journal.host_metric_names import (
+from meshkit_chaos.run_journal.sample_rows import (
     CPU_SECONDS,
     DISK_BYTES,
     MEMBER_WAIT_SECONDS,

@@ -10,7 +10,7 @@ import httpx2
 import pytest
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.environments.kinds.simulated.http_client import SimulatedHttpClient
+from meshkit_chaos.environments.kinds.simulated.etcd_http_responses import SimulatedHttpClient
 from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
 from meshkit_chaos.metric_collection.metrics_page_fetcher import ScrapeFailure, fetch_page
 from meshkit_chaos.metric_collection.prober import Prober

@@ -15,7 +15,7 @@ from virtual_time import VirtualLoop, run_virtually
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.metric_collection.prober import Prober, RunCheck
 from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Check, CheckResult, Duration, Probe, TcpCheck
 from thoroughness import examples
 

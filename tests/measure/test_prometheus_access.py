@@ -18,10 +18,9 @@ from misbehaving_targets import closed_address
 from meshkit_chaos.clock import ManualClock, SystemClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets, open_server_client
 from meshkit_chaos.metric_collection.metrics_server_connection import ServerConnection
 from meshkit_chaos.metric_collection.metrics_server_interface import FetchResult, RequestFailure, SourceWindow
-from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession
+from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession, SourceSecrets, open_server_client
 from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi
 from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
 from meshkit_chaos.network.member_http_clients import tls_context

@@ -26,7 +26,7 @@ from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.run_journal.sample_rows import Samples
 from meshkit_chaos.slo import Duration
 
 RUNS = int(os.environ.get("MESHKIT_CHAOS_CONVERGENCE_RUNS", "3"))

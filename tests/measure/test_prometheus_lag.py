@@ -22,8 +22,7 @@ from meshkit_chaos.run.state_machine import State, step
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
 from meshkit_chaos.run_journal.sample_block_codec import Block, decode_block, encode_block
-from meshkit_chaos.run_journal.sample_data_types import Round
-from meshkit_chaos.run_journal.sample_rows import TimedSamples
+from meshkit_chaos.run_journal.sample_rows import Round, TimedSamples
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck

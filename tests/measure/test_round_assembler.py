@@ -16,8 +16,7 @@ from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap,
 from meshkit_chaos.promql import NoData, evaluate, make_labels, parse, to_single_number
 from meshkit_chaos.promql.series_and_storage_types import Labels
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_data_types import Round
-from meshkit_chaos.run_journal.sample_rows import TimedSamples
+from meshkit_chaos.run_journal.sample_rows import Round, TimedSamples
 from thoroughness import examples
 
 MS = 10**6

@@ -18,7 +18,7 @@ from meshkit_chaos.metric_collection import parse_page as read_page
 from meshkit_chaos.promql import evaluate, is_stale, parse
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.sample_block_codec import decode_block, encode_block, join_blocks
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Check, CheckResult, Duration, Indicator, IndicatorKind, Probe, TcpCheck
 
 T = TypeVar("T")

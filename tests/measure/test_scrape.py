@@ -27,11 +27,10 @@ from msgspec import structs
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.metric_collection.exposition_parser import MetricFilter
 from meshkit_chaos.metric_collection.metrics_page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
-from meshkit_chaos.metric_collection.scraper import Scraper
-from meshkit_chaos.metric_collection.target_labels import add_target_labels, label_scraped_samples, up_labels
+from meshkit_chaos.metric_collection.scraper import Scraper, add_target_labels, label_scraped_samples, up_labels
 from meshkit_chaos.promql.series_and_storage_types import make_labels
 from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Duration
 
 T = TypeVar("T")

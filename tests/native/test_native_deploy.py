@@ -17,7 +17,7 @@ from meshkit_chaos.execution.native_builds import pin_built_binaries
 from meshkit_chaos.faults import Kill, Start
 from meshkit_chaos.json_codec import decode, encode, encode_pretty
 from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform, verify
-from meshkit_chaos.native_binaries.build_report import BuildReport, BuiltBinary
+from meshkit_chaos.native_binaries.build_differences import BuildReport, BuiltBinary
 from meshkit_chaos.native_binaries.verified_copy import binary_copy_path
 from meshkit_chaos.run_journal.events import DeployDone, MemberUp
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.ci.tested_binaries import _keep_copy
+from meshkit_chaos.ci.results_directory import _keep_copy
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.cli.gate_options import parse_subject
 from meshkit_chaos.errors import EnvironmentProblem

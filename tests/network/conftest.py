@@ -16,9 +16,9 @@ from meshkit_chaos.environments.kinds.process.member_launcher import marker_vari
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import SWITCH, Unshape
-from meshkit_chaos.network.host_support import require_network_support as refuse_where_impossible
-from meshkit_chaos.network.isolated_subnet_addresses import assign_addresses as addresses
+from meshkit_chaos.network.control_socket_messages import assign_addresses as addresses
 from meshkit_chaos.network.namespace_control_client import IsolatedNetwork as Lab
+from meshkit_chaos.network.namespace_control_client import require_network_support as refuse_where_impossible
 from meshkit_chaos.scenario.environment_file_model import NetworkSettings as Network
 
 sys.path[:0] = [str(Path(__file__).parents[1] / directory) for directory in ("run", "lab", "environments")]

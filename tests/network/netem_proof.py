@@ -19,7 +19,7 @@ from meshkit_chaos.environments.kinds.process.member_launcher import marker_vari
 from meshkit_chaos.environments.process_lookup_by_marker import kill_all
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import SWITCH, Unshape
-from meshkit_chaos.network.isolated_subnet_addresses import assign_addresses
+from meshkit_chaos.network.control_socket_messages import assign_addresses
 from meshkit_chaos.network.namespace_control_client import IsolatedNetwork
 from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 from meshkit_chaos.slo import Duration, Ratio

@@ -9,13 +9,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 from synthetic_packets import packet
 
-from meshkit_chaos.network.ipv4_packet_inspection import (
+from meshkit_chaos.network.control_socket_messages import MAX_MEMBERS, assign_addresses, hosts_file, pack_address
+from meshkit_chaos.network.per_packet_impairment import (
     destination,
     is_multicast_or_broadcast,
     matches_selector,
     with_flipped_bit,
 )
-from meshkit_chaos.network.isolated_subnet_addresses import MAX_MEMBERS, assign_addresses, hosts_file, pack_address
 
 
 @given(st.binary(max_size=80), st.sampled_from(["all", "udp", "tcp", "dns"]))

@@ -16,7 +16,7 @@ from webhook_receiver import Receiver
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
 from meshkit_chaos.notify.channels.mail.sender import Email
 from meshkit_chaos.notify.channels.sender_context import SenderContext
@@ -27,9 +27,9 @@ from meshkit_chaos.notify.channels.teams.sender import Teams
 from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
 from meshkit_chaos.notify.channels.webhook.sender import Webhook
 from meshkit_chaos.notify.delivery_types import Delivered, Delivery, NotifyAction, Occasion, SendOutcome
-from meshkit_chaos.notify.message_content import Fact, Link, Message, Point, Section, Trend
-from meshkit_chaos.notify.scenario_owner_handles import Owner
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
 from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.notify.sparkline import Fact, Link, Message, Point, Section, Trend
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.slo import Duration
 

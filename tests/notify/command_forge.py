@@ -15,7 +15,7 @@ from pathlib import Path
 
 from meshkit_chaos.cli import app, notify_send
 from meshkit_chaos.history import storage_url_opener
-from meshkit_chaos.metric_collection.metrics_server_auth import tls_context
+from meshkit_chaos.metric_collection.metrics_server_requests import tls_context
 from meshkit_chaos.notify import outbox_claims, outbox_workers
 from meshkit_chaos.notify.channels.github import issue_tracker
 

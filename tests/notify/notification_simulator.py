@@ -13,7 +13,7 @@ from meshkit_chaos.history.data_model import PastInvocation, PastObjective, Past
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
-from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
+from meshkit_chaos.notify.missing_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.notify.result_notification_decisions import decide_notifications
 from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.notify.routing_config_model import Routing

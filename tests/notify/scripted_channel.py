@@ -31,8 +31,8 @@ from meshkit_chaos.notify.delivery_types import (
     RetryLater,
     SendOutcome,
 )
-from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.notify.sender_protocol import AmbiguityPolicy, RateLimit, RequestPreview
+from meshkit_chaos.notify.sparkline import Message
 from meshkit_chaos.slo import Duration
 
 SECOND = 10**9

@@ -9,7 +9,7 @@ from threaded_server import Fault, FaultyHandler, closed_address, create_certifi
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
 from meshkit_chaos.notify.delivery_types import MaybeDelivered, Rejected, RetryLater
 from meshkit_chaos.notify.http_client import ChannelHttpClient, HttpResult, Reply, host_of, open_http_client

@@ -25,10 +25,8 @@ from meshkit_chaos.notify.channels.webhook.sender import MAX_BYTES as WEBHOOK_BU
 from meshkit_chaos.notify.channels.webhook.sender import Document, build_webhook_body
 from meshkit_chaos.notify.delivery_types import NotifyAction
 from meshkit_chaos.notify.http_client import json_bytes
-from meshkit_chaos.notify.message_content import Fact, Link, Message, Point, Section, Trend
-from meshkit_chaos.notify.message_truncation import fit_message
-from meshkit_chaos.notify.sparkline import NO_VALUE, sparkline
-from meshkit_chaos.notify.text_sanitisation import (
+from meshkit_chaos.notify.message_truncation import (
+    fit_message,
     sanitise_line,
     sanitise_lines,
     sanitise_text,
@@ -36,6 +34,7 @@ from meshkit_chaos.notify.text_sanitisation import (
     truncate_utf16,
     utf16_length,
 )
+from meshkit_chaos.notify.sparkline import NO_VALUE, Fact, Link, Message, Point, Section, Trend, sparkline
 from thoroughness import examples
 
 HOSTILE = (

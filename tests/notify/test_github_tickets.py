@@ -17,7 +17,7 @@ from tracker_harness import DAY, START, TOKEN, TrackerHarness, github, make_acti
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.notify.channels.github.issue_tracker import GitHubIssues
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.delivery_types import (

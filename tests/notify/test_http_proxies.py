@@ -13,9 +13,9 @@ from threaded_server import FaultyHandler, closed_address, create_certificates, 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets, open_server_client
 from meshkit_chaos.metric_collection.metrics_server_interface import RequestFailure
 from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession as MetricExchange
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets, open_server_client
 from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
 from meshkit_chaos.notify.delivery_types import MaybeDelivered, Rejected, RetryLater
 from meshkit_chaos.notify.http_client import HttpResult, Reply, open_http_client

@@ -26,8 +26,8 @@ from meshkit_chaos.notify.delivery_types import (
     RetryLater,
     SendOutcome,
 )
-from meshkit_chaos.notify.message_content import Fact, Message
 from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.notify.sparkline import Fact, Message
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef, TlsFiles
 from meshkit_chaos.slo import Duration
 

@@ -19,7 +19,7 @@ from threaded_server import Fault, FaultyHandler, create_certificates, serve_in_
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.delivery_types import Delivered, Rejected, RetryLater, SendOutcome
 from meshkit_chaos.notify.routes_loader import load_routing

@@ -8,7 +8,7 @@ import pytest
 
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.notify.channels.github.issue_tracker import GitHubTracker
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.channels.settings_base_class import Channel

@@ -17,10 +17,10 @@ from notification_simulator import (
     occasions,
 )
 
-from meshkit_chaos.notify.failure_commands import build_repro_command
 from meshkit_chaos.notify.failure_signature import Cause
+from meshkit_chaos.notify.message_part_builders import build_repro_command
 from meshkit_chaos.notify.result_notification_decisions import decide_notifications, night_of
-from meshkit_chaos.notify.route_explanations import explain_routing
+from meshkit_chaos.notify.route_matching import explain_routing
 
 FAILS = ScenarioSpec("leader-killed", "fail")
 PASSES = ScenarioSpec("leader-killed")

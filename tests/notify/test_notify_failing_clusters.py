@@ -18,8 +18,8 @@ from virtual_runs import scenario_file_text, scenario_text
 
 from meshkit_chaos.notify.delivery_types import NotifyAction
 from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message
+from meshkit_chaos.notify.missing_jobs import ProjectJobs
 from meshkit_chaos.notify.outbox import Outbox
-from meshkit_chaos.notify.project_jobs import ProjectJobs
 from meshkit_chaos.notify.result_import_and_enqueue import enqueue_for_stored
 from meshkit_chaos.notify.trigger_event_builders import build_results_trigger
 

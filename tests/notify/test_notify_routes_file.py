@@ -13,8 +13,8 @@ from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
 from meshkit_chaos.notify.channels.mail.sender import Email
 from meshkit_chaos.notify.channels.slack.sender import SlackBot
 from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
+from meshkit_chaos.notify.routes_file_yaml_keys import notify_reference, notify_schema
 from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.notify.routes_schema_and_reference import notify_reference, notify_schema
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
 from meshkit_chaos.yaml_loading.lint_rule_catalogue import RULES
 from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems

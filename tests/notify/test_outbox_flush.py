@@ -21,9 +21,8 @@ from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, SendOutcome
 from meshkit_chaos.notify.operations import DEFAULT_LEASE
 from meshkit_chaos.notify.outbox import Outbox, enqueue
-from meshkit_chaos.notify.outbox_claims import Wait
+from meshkit_chaos.notify.outbox_claims import RetryPolicy, Wait
 from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions, flush, worker_name
-from meshkit_chaos.notify.retry_policy import RetryPolicy
 from meshkit_chaos.slo import Duration
 
 FAST_RETRIES = WorkerOptions(

@@ -18,8 +18,7 @@ from scripted_channel import ANSWERS, ARRIVES, SECOND, Killed, Scripted, Scripte
 
 from meshkit_chaos.notify.delivery_types import LookupResult, MaybeDelivered, SendOutcome
 from meshkit_chaos.notify.outbox import Outbox, enqueue
-from meshkit_chaos.notify.outbox_claims import Claim, ClaimQueue, SenderTraits, Wait
-from meshkit_chaos.notify.retry_policy import RetryPolicy
+from meshkit_chaos.notify.outbox_claims import Claim, ClaimQueue, RetryPolicy, SenderTraits, Wait
 from meshkit_chaos.notify.sender_protocol import AmbiguityPolicy, RateLimit
 from meshkit_chaos.slo import Duration
 

@@ -15,9 +15,8 @@ from scripted_channel import MINUTE, SECOND, START, Killed, Scripted, ScriptedSe
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.outbox import HELD, Outbox, OutboxRow, enqueue
-from meshkit_chaos.notify.outbox_claims import Wait
+from meshkit_chaos.notify.outbox_claims import RetryPolicy, Wait
 from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions
-from meshkit_chaos.notify.retry_policy import RetryPolicy
 from meshkit_chaos.notify.sender_protocol import RateLimit
 from meshkit_chaos.slo import Duration
 

@@ -18,9 +18,8 @@ from threaded_server import Fault, closed_address
 
 from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
 from meshkit_chaos.notify.outbox import Outbox, enqueue
-from meshkit_chaos.notify.outbox_claims import Wait
+from meshkit_chaos.notify.outbox_claims import RetryPolicy, Wait
 from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions
-from meshkit_chaos.notify.retry_policy import RetryPolicy
 from meshkit_chaos.notify.sender_protocol import Sender
 
 TRANSIENT_FAULTS: tuple[Fault, ...] = (

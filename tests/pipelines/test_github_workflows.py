@@ -14,7 +14,7 @@ from threaded_server import serve_in_thread
 
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.pipelines.pinned_github_actions import PINS
+from meshkit_chaos.pipelines.generator import PINS
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(1500)]
 LAB = "src/meshkit_chaos/demo/etcd-lab.yaml"

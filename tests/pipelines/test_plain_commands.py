@@ -10,7 +10,7 @@ from shipped_pipelines import INSTALL, ROOT
 
 from meshkit_chaos.cli.app import cli
 from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems
-from meshkit_chaos.pipelines.tool_calls import COMMANDS, find_tool_calls
+from meshkit_chaos.pipelines.job_classification import COMMANDS, find_tool_calls
 from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 
 PIPELINES = {

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.promql import EvaluationSettings, Evaluator, make_labels, parse
 from meshkit_chaos.promql.series_and_storage_types import STALE, Series
-from meshkit_chaos.promql.unchanged_series_cache import ChangeCache
-from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.promql.series_selection import ChangeCache
+from meshkit_chaos.run_journal.sample_rows import Samples
 
 SAMPLES = st.dictionaries(st.integers(0, 12), st.sampled_from([1.0, 1.0, 0.0, -0.0, math.nan, STALE]))
 QUERY = parse("min(a)")

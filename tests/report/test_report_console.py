@@ -15,14 +15,13 @@ from rich.console import Console
 
 from meshkit_chaos.faults.member_action_types import Kill, SelectVersion, Start
 from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.judge.machine_finding import MACHINE_RESOURCES_ID
+from meshkit_chaos.judge.machine_load import MACHINE_RESOURCES_ID
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict
 from meshkit_chaos.report import event_descriptions
 from meshkit_chaos.report.console import ProgressFormatter, format_verdict_table
 from meshkit_chaos.report.live_progress_state import Progress, advance_clock, apply_entry
 from meshkit_chaos.report.live_view import LiveView
-from meshkit_chaos.report.scenario_row_key_facts import find_key_measurement
-from meshkit_chaos.report.shared_labels_and_formats import find_run_hint
+from meshkit_chaos.report.shared_labels_and_formats import find_key_measurement, find_run_hint
 from meshkit_chaos.run_journal import events as ev
 from thoroughness import examples
 

@@ -16,9 +16,9 @@ from report_strategies import HOSTILE, invocations, text
 
 from golden_files import check_golden
 from meshkit_chaos.judge.stay_within_threshold_objectives import TOLERATED
-from meshkit_chaos.judge.unevaluated_outage_hint import UNEVALUATED_HINT
+from meshkit_chaos.judge.tcp_probe_false_passes import UNEVALUATED_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
-from meshkit_chaos.notify.text_sanitisation import sanitise_text
+from meshkit_chaos.notify.message_truncation import sanitise_text
 from meshkit_chaos.report.markdown_summary import MIN_BUDGET, render_summary
 from meshkit_chaos.report.text_escaping import escape_markdown, escape_unprintable, markdown_code
 from meshkit_chaos.yaml_loading.problem_formatting import sanitise_for_terminal

@@ -13,10 +13,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from meshkit_chaos.report.chart_axes import TimeAxis, fit_value_axis, nice_step, nice_ticks
-from meshkit_chaos.report.indicator_plot import PlotMark, describe_plot, draw_indicator
-from meshkit_chaos.report.plot_downsampling import (
+from meshkit_chaos.report.indicator_plot import (
     MAX_COLUMNS,
+    PlotMark,
+    describe_plot,
     downsample,
+    draw_indicator,
     find_state_periods,
     simplify_periods,
     split_step_segments,

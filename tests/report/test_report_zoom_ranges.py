@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.indicator_plot import PlotMark
-from meshkit_chaos.report.zoom_ranges import find_zoom_ranges
+from meshkit_chaos.report.run_charts import find_zoom_ranges
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow
 
 SECOND = 10**9

@@ -11,7 +11,7 @@ from virtual_runs import Staged, parse_test_environment, parse_test_scenarios, r
 
 from meshkit_chaos.environments.kinds.simulated.driver import SimulatedDriver
 from meshkit_chaos.faults import Impose, Kill, Lift, Reading, Start
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 from meshkit_chaos.gate.fault_coverage import can_repeat_faults
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.plan import Placement

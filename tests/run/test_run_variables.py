@@ -11,7 +11,7 @@ from pathlib import Path
 from in_process_cli import command, write_scenario_files
 from virtual_runs import ENVIRONMENT
 
-from meshkit_chaos.environments.shared_template_variables import with_variables
+from meshkit_chaos.environments.template_substitution import with_variables
 from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.yaml_file_loaders import load_environment
 

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from meshkit_chaos.run.sample_collection import SampleCollector, SampleSink
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 
 ROUNDS = 50
 

@@ -18,7 +18,7 @@ from types import SimpleNamespace
 import httpx2
 
 from meshkit_chaos.campaign.scenario_loop import Campaign, Provenance, run_campaign
-from meshkit_chaos.cli.verdict_output import print_verdict
+from meshkit_chaos.cli.run import print_verdict
 from meshkit_chaos.clock import Clock, ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour, SimulatedEnvironment
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time

@@ -20,7 +20,7 @@ from meshkit_chaos.promql.series_and_storage_types import make_labels
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder, Sample
-from meshkit_chaos.run_journal.sample_data_types import Round, Samples
+from meshkit_chaos.run_journal.sample_rows import Round, Samples
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import BlastRadius, FaultStep, Rollback, Scenario, SteadyState, Target
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective, Probe, TcpCheck

@@ -30,10 +30,9 @@ from meshkit_chaos.execution.run_request import (
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.commit_name_resolution import pin_subject
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
-from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256
+from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256, find_shared_history
 from meshkit_chaos.gate.retest import read_known_failures
-from meshkit_chaos.gate.shared_history import find_shared_history
-from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.history.storage_url_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 from meshkit_chaos.input_files import POLICY, SCENARIOS, load_checked_scenarios, load_scenarios_alone
 from meshkit_chaos.plan import fault_steps
 from meshkit_chaos.project.lookup import current_project, reading_project_at

@@ -11,9 +11,8 @@ from typing import Any
 from meshkit_chaos.execution.report_file_writer import ReportedResults
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.judge import verdict_and_finding_types as internal
-from meshkit_chaos.judge.exit_code import exit_code
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.report.gate_json import decision_json
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, exit_code
+from meshkit_chaos.report.gate_junit import decision_json
 from meshkit_chaos.report.gate_text import decision_text
 from meshkit_chaos.report.verdict_json import encode_verdict
 

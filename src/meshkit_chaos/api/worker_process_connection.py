@@ -20,7 +20,7 @@ from multiprocessing.connection import Connection, Pipe, wait
 from types import TracebackType
 from typing import Final, Self, TypeVar
 
-from meshkit_chaos.environments.syscalls import pidfd_open
+from meshkit_chaos.environments.process_lookup_by_marker import pidfd_open
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.logs import logger, redact
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import CONTEXT_VARIABLE

@@ -9,9 +9,9 @@ from meshkit_chaos.api.results import Environment, to_result
 from meshkit_chaos.api.worker_process_connection import Caller
 from meshkit_chaos.clock import SystemClock, ulid
 from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.process_lookup_by_marker import die_with_parent
 from meshkit_chaos.environments.state_directory import STATE
-from meshkit_chaos.environments.syscalls import die_with_parent
-from meshkit_chaos.execution.busy_retry import retry_while_busy
+from meshkit_chaos.execution.environment_lease_holder import retry_while_busy
 from meshkit_chaos.execution.persistent_environment_runs import attach_environment
 from meshkit_chaos.execution.persistent_environments import deploy_persistent, stop_persistent
 from meshkit_chaos.execution.run_command_orchestration import run_scenarios

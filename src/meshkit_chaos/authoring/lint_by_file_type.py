@@ -35,9 +35,8 @@ from meshkit_chaos.project.lookup import current_project, project_or_defaults
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.redaction.credentials import without_password
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.infeasibility_reason import RejectionFinder
 from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
-from meshkit_chaos.scenario.model import ScenarioFile
+from meshkit_chaos.scenario.model import RejectionFinder, ScenarioFile
 from meshkit_chaos.scenario.scenario_test_loader import load_tests
 from meshkit_chaos.scenario.yaml_file_loaders import lint_environment, load_environment, load_scenarios
 from meshkit_chaos.text_files import plain_utf8

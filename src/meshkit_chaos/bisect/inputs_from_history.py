@@ -17,8 +17,12 @@ from meshkit_chaos.history.data_model import HistoryReader, PastScenario, Result
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of, is_single_fanout, restrict_to_cluster
 from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
 from meshkit_chaos.history.timeline import MIN_HASH_LENGTH, branch_of, find_streak, in_commit_order, precedes
-from meshkit_chaos.trends.lasting_change_summaries import find_lasting_changes, runs_oldest_first
-from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS, find_explaining_change
+from meshkit_chaos.trends.lasting_change_summaries import (
+    SCENARIO_RESULTS,
+    find_explaining_change,
+    find_lasting_changes,
+    runs_oldest_first,
+)
 
 AncestorLookup = Callable[[str], Sequence[str]]
 """A function that returns the hashes of a commit and its ancestors, nearest first, or nothing if git does not know it."""

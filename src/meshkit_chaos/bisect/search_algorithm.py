@@ -13,15 +13,17 @@ from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from typing import Final, Literal, NamedTuple
 
-from meshkit_chaos.bisect.bayes_factors import RunTally, sum_tallies, tally_run
 from meshkit_chaos.bisect.commit_run_results import CommitTrial, InjectionPoint, TrialPurpose
 from meshkit_chaos.bisect.culprit_probabilities import (
     CommitRuns,
     Observations,
     Posterior,
+    RunTally,
     SeriesKey,
     infer_culprit,
     infer_worsening_commit,
+    sum_tallies,
+    tally_run,
 )
 from meshkit_chaos.commit_builds.commit_range import OLDEST, CommitRange, CommitSet, iter_positions, to_commit_set
 from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset

@@ -9,31 +9,29 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.bisect.commit_run_results import InjectionPoint
-from meshkit_chaos.bisect.commit_run_store import TrialStore
-from meshkit_chaos.bisect.html_report import render_bisect_page
 from meshkit_chaos.bisect.inputs_from_history import RecordedFailure, find_recorded_failures
 from meshkit_chaos.bisect.result_json_types import BisectResult
 from meshkit_chaos.bisect.search_algorithm import SearchSettings
-from meshkit_chaos.bisect.search_loop import RESUME_HINT, Bisection
-from meshkit_chaos.bisect.search_report import format_bisect_text
+from meshkit_chaos.bisect.search_loop import RESUME_HINT, Bisection, TrialStore
+from meshkit_chaos.bisect.search_report import format_bisect_text, render_bisect_page
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions, CommitRunner, open_commit_runner, this_machine
 from meshkit_chaos.bisect.untested_changes import describe_untested_changes
 from meshkit_chaos.campaign.scenario_selection import select_scenarios, selection_filter
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import MAX_COMMITS
-from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import compute_environment_class
 from meshkit_chaos.execution.run_request import ZERO_DURATION
 from meshkit_chaos.git import git_output
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset
 from meshkit_chaos.project.release_tags import read_trees
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scratch import write_derived
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count, format_list
 

@@ -31,7 +31,7 @@ from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.commit_builds.worktrees import open_worktrees
 from meshkit_chaos.environments.command_allowlist import CommandUse, reject_commands
-from meshkit_chaos.environments.shared_template_variables import with_variables
+from meshkit_chaos.environments.template_substitution import with_variables
 from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.crashed_run_cleanup import find_runs_to_recover
@@ -48,8 +48,8 @@ from meshkit_chaos.input_files import (
 )
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.logs import logger
-from meshkit_chaos.plan.cordon_permission import find_cordoning_scenarios
 from meshkit_chaos.plan.upgrade_steps import has_upgrade
+from meshkit_chaos.plan.write_permission import find_cordoning_scenarios
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.run.rollback_after_crash import RecoveryOptions, undo_run
 from meshkit_chaos.run.signals import latch_signals

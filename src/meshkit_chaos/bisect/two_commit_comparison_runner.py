@@ -25,7 +25,6 @@ from meshkit_chaos.campaign.scenario_selection import select_scenarios, selectio
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
-from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import ChaosError, EnvironmentBusy, UsageError
 from meshkit_chaos.input_files import MODULES, read_document
 from meshkit_chaos.json_codec import encode_pretty
@@ -33,6 +32,7 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scratch import write_derived
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count, format_list
 

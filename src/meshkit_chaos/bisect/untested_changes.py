@@ -20,7 +20,7 @@ from meshkit_chaos.commit_builds.unvaried_changes import (
     read_files_of_commit,
     system_programs,
 )
-from meshkit_chaos.environments.shared_template_variables import with_variables
+from meshkit_chaos.environments.template_substitution import with_variables
 from meshkit_chaos.errors import DocumentError
 from meshkit_chaos.input_files import load_environment_if_valid, named_environment_file, read_document
 from meshkit_chaos.project.settings import PROJECT_FILE

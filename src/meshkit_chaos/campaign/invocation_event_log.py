@@ -1,10 +1,12 @@
-"""The layout of a results directory, and its append-only log ``invocation.jsonl``.
+"""The layout of a results directory, and its append-only log of the runs that were announced and finished.
 
 Scenarios and runs are logged before they start, so that any that never ran can be reported as missing.
 """
 
 from __future__ import annotations
 
+import contextlib
+import os
 from itertools import pairwise
 from pathlib import Path
 from typing import Final
@@ -12,11 +14,56 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.campaign.json_lines_writer import JsonLinesWriter
-from meshkit_chaos.errors import JournalDamaged
+from meshkit_chaos.errors import JournalDamaged, JournalUnwritable
 from meshkit_chaos.json_codec import convert, encode
 from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.scratch import make_folders, sync_folder
 from meshkit_chaos.tested_files.lists import FileList, Unconfirmed
+
+_HINT = "free some disk space, or choose another --out directory"
+
+
+class JsonLinesWriter:
+    """A durable, append-only writer of a JSON Lines file.
+
+    The file must not exist, unless ``resumed`` is set. A resumed writer continues after the last complete line.
+    """
+
+    def __init__(self, path: Path, *, resumed: bool = False) -> None:
+        self._path = path
+        new = 0 if resumed else os.O_CREAT | os.O_EXCL
+        try:
+            make_folders(path.parent)
+            if resumed:
+                _truncate_partial_line(path)
+            self._descriptor = os.open(path, os.O_WRONLY | os.O_APPEND | new, 0o600)
+            sync_folder(path.parent)
+        except OSError as error:
+            raise JournalUnwritable(f"{path} cannot be created: {error.strerror}", hint="choose another --out") from error
+
+    def append(self, line: bytes) -> None:
+        """Append a line and sync it to disk. On failure, remove the partial line and raise JournalUnwritable."""
+        data = line + b"\n"
+        before = os.fstat(self._descriptor).st_size
+        try:
+            while data:  # a nearly full disk may accept only a part
+                data = data[os.write(self._descriptor, data) :]
+            os.fsync(self._descriptor)
+        except OSError as error:
+            with contextlib.suppress(OSError):
+                os.ftruncate(self._descriptor, before)
+            raise JournalUnwritable(f"{self._path} cannot be written: {error.strerror}", hint=_HINT) from error
+
+    def close(self) -> None:
+        os.close(self._descriptor)
+
+
+def _truncate_partial_line(path: Path) -> None:
+    """Remove the last line of the file if it has no final newline."""
+    whole = path.read_bytes().rpartition(b"\n")
+    if whole[2]:
+        os.truncate(path, len(whole[0]) + len(whole[1]))
+
 
 LOG: Final = "invocation.jsonl"
 DEFAULT_RESULTS: Final = Path("chaos-results")

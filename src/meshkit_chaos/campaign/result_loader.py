@@ -19,7 +19,6 @@ from meshkit_chaos.campaign.invocation_event_log import (
     control_folder,
     read_invocation_log,
 )
-from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import JournalDamaged, PluginError, UsageError
 from meshkit_chaos.faults.catalogue import CATALOGUE, plugin_error
 from meshkit_chaos.json_codec import encode_pretty
@@ -32,6 +31,7 @@ from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, read_journal
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
+from meshkit_chaos.scratch import write_derived
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,4 +1,4 @@
-"""Run the selected scenarios in sequence, repeat each as configured, and evaluate every run from its record.
+"""Runs the selected scenarios in sequence, repeats and retries each as configured, and announces every run before it starts.
 
 Each run is announced in the invocation log before it starts. A signal, a dirty persistent environment or a lost record ends the
 campaign, and anything that was announced but has no result is then reported as missing. A dirty environment that was torn down
@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Literal, Protocol
 
 from msgspec import structs
 
@@ -29,7 +29,6 @@ from meshkit_chaos.campaign.invocation_event_log import (
     control_folder,
 )
 from meshkit_chaos.campaign.result_loader import write_verdict
-from meshkit_chaos.campaign.retries import DEFAULT_RETRIES, choose_next_run, without_objectives
 from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch
 from meshkit_chaos.clock import Clock, ulid
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, JournalUnwritable
@@ -38,14 +37,58 @@ from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunEx
 from meshkit_chaos.execution.run_request import RunRequest
 from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence
 from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
+from meshkit_chaos.judge.repeated_run_verdicts import decide_scenario, offsets_to_clear
 from meshkit_chaos.judge.run_evaluation import judge, not_run_verdict
-from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict
+from meshkit_chaos.judge.run_validity_checks import STEADY_STATE_ID
+from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict, worst_verdict
 from meshkit_chaos.plan import Plan, make_plan, without_faults
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.run_journal.stored_run_reader import read_record
-from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.model import Repeats, Scenario
 from meshkit_chaos.tested_files.lists import TestedFiles
+
+DEFAULT_RETRIES: Final = 2
+
+
+def choose_next_run(repeats: Repeats, runs: Sequence[Verdict], *, retries: int) -> Literal["retry", "repeat", "stop"]:
+    """Return what follows a scenario's runs so far. A retry has the seed, and so the injection offset, of the last run.
+
+    ``retries`` limits how many undecided runs are replaced. The passes that clear an excused miss do not count towards it.
+    """
+    if decide_scenario(repeats, runs)[0].state == "decided":
+        return "stop"
+    last, undecided = runs[-1], sum(run.verdict not in ("pass", "fail") for run in runs)
+    if last.verdict in ("pass", "fail"):
+        should_retry = retries > 0 and (last.moment or 0) in offsets_to_clear(runs)
+    else:
+        should_retry = undecided <= retries and may_be_retried(last)
+    if should_retry and last.environment != "dirty":
+        return "retry"
+    has_repeats_left = len({run.seed for run in runs}) < repeats.up_to
+    return "repeat" if has_repeats_left and undecided < retries + repeats.fail_at else "stop"
+
+
+def without_objectives(run: Verdict, names: Collection[str]) -> Verdict:
+    """Return a run's verdict as it would be without these objectives, such as the gate policy's known failures."""
+    findings = tuple(finding for finding in run.findings if finding.about != "objective" or finding.id not in names)
+    if len(findings) == len(run.findings):
+        return run
+    verdict = worst_verdict(finding.verdict for finding in findings if not finding.informational)
+    return structs.replace(run, findings=findings, verdict=verdict)
+
+
+def may_be_retried(run: Verdict) -> bool:
+    """Return whether a run is undecided only because it lacks evidence, or because its miss was excused.
+
+    Anything else that a run saw, such as a time next to its limit or a member's exit, must not be replaced by a luckier run.
+    """
+    problems = [finding for finding in run.findings if finding.verdict != "pass" and not finding.informational]
+    if run.outcome == "aborted" and all(finding.verdict != "fail" for finding in problems):
+        # A busy machine can itself end a run, by spoiling the baseline or by slowing a member's start.
+        unsteady = any(finding.id.startswith(STEADY_STATE_ID) and finding.verdict == "invalid" for finding in problems)
+        return bool(run.busy) and (unsteady or any(finding.excused for finding in problems if finding.about == "outcome"))
+    return all(finding.excused or finding.lacks_evidence for finding in problems)
 
 
 class CampaignListener(Protocol):

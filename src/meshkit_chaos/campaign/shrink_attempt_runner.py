@@ -16,8 +16,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.campaign.invocation_event_log import InvocationEnded, read_invocation_log
-from meshkit_chaos.campaign.json_lines_writer import JsonLinesWriter
+from meshkit_chaos.campaign.invocation_event_log import InvocationEnded, JsonLinesWriter, read_invocation_log
 from meshkit_chaos.campaign.scenario_loop import Campaign, run_campaign
 from meshkit_chaos.campaign.scenario_shrinker import Stopped
 from meshkit_chaos.clock import Clock

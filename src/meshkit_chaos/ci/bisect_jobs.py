@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.bisect.pull_request_comment import describe_posts, post_on_tickets
 from meshkit_chaos.bisect.result_json_types import BisectResult, parse_result_file
 from meshkit_chaos.bisect.search_orchestration import (
     BisectOptions,
@@ -20,13 +21,12 @@ from meshkit_chaos.bisect.search_orchestration import (
     run_bisect,
 )
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions
-from meshkit_chaos.bisect.ticket_comment import describe_posts, post_on_tickets
 from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.ci.gate_job import RECENT_RESULTS
 from meshkit_chaos.ci.job_context import JobContext
+from meshkit_chaos.ci.job_page import Steps
 from meshkit_chaos.ci.results_directory import find_results
 from meshkit_chaos.ci.run_job import Target
-from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.trusted_job import TrustedJob, import_directories
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError

@@ -1,7 +1,8 @@
-"""The job that decides on a release, stores the decision, and reports which build it opened for."""
+"""The job that decides on a release, with an approved override if one is requested, and reports which build it opened for."""
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
 from dataclasses import dataclass
@@ -11,9 +12,8 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.ci.job_page import NOT_STORED, set_outputs, show_summary
-from meshkit_chaos.ci.override_approval import look_up_approval
-from meshkit_chaos.ci.trusted_checkout import run_git_step
-from meshkit_chaos.ci.trusted_job import TrustedJob
+from meshkit_chaos.ci.trusted_job import TrustedJob, run_git_step
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.gate.audit_log import verify_log
 from meshkit_chaos.gate.candidate_build_matching import Subject
@@ -21,15 +21,45 @@ from meshkit_chaos.gate.commit_name_resolution import full_hash, pin_subject
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.override_draft import AcceptedResult, OverrideDraft, add_override, split_objectives
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_policy
-from meshkit_chaos.gate.release_check_workflow import Gate, check_release
-from meshkit_chaos.gate.tested_digests import TESTED, deployed_digests
-from meshkit_chaos.history.current_project import detect_project
+from meshkit_chaos.gate.release_check_workflow import TESTED, Gate, check_release, deployed_digests
 from meshkit_chaos.history.data_model import PastScenario, ResultQuery
+from meshkit_chaos.history.project_identity_and_namespaces import detect_project
 from meshkit_chaos.logs import logger
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
+from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
+from meshkit_chaos.notify.http_client import Reply, open_http_client
+from meshkit_chaos.pipelines.deployment_approver_lookup import Approval
+from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.project.lookup import existing_overrides, reading_project_at
 from meshkit_chaos.report.gate_junit import decision_junit
 from meshkit_chaos.report.gate_markdown import decision_markdown
 from meshkit_chaos.report.gate_text import decision_text
+from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+
+
+def look_up_approval(platform: str) -> Approval:
+    """Return the approval of this pipeline run. Raises CannotRun unless someone other than the requester approved it."""
+    query = PLATFORMS[platform].query_approval if platform in PLATFORMS else None
+    if query is None:
+        raise UsageError(
+            "this CI system does not record who approved an override for one pipeline run",
+            hint="create the override with `meshkit-chaos gate override`, and merge it",
+        )
+    return query(os.environ, _get)
+
+
+def _get(url: str, variable: str) -> bytes:
+    """Return the body of an API response, using the token in ``variable``. Raises CannotRun."""
+    secrets = SourceSecrets(folder=Path())
+    token = secrets.read(SecretRef(env=variable), purpose="the token for the approval")
+    headers = {"Authorization": f"Bearer {token}", "Accept": "application/json"}
+    client = open_http_client(ServerReach(), secrets=secrets, folder=Path(), clock=SystemClock(), headers=headers)
+    response = client.request("GET", url)
+    if not isinstance(response, Reply):
+        hint = "the job's token must be able to read this pipeline run (on GitHub, `actions: read`)"
+        raise CannotRun(f"the approver cannot be looked up: {response.why}", hint=hint)
+    return response.body
+
 
 GATE: Final = Path("chaos-gate")
 GATE_LOG: Final = GATE / "chaos-gate-log.jsonl"

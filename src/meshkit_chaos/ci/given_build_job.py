@@ -11,9 +11,9 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.ci.job_context import JobContext
+from meshkit_chaos.ci.job_page import Steps
+from meshkit_chaos.ci.results_directory import BINARIES, build_and_keep
 from meshkit_chaos.ci.run_job import RunJobOptions, Target, build_request, ends_early, run_file, select_targets
-from meshkit_chaos.ci.steps import Steps
-from meshkit_chaos.ci.tested_binaries import BINARIES, build_and_keep
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.execution.given_build import sharing_checkout
 from meshkit_chaos.execution.run_request import Selection, Timing, choose_seed

@@ -11,18 +11,15 @@ from meshkit_chaos.authoring.lint_by_file_type import lint_files, summarize_lint
 from meshkit_chaos.bisect.build_comparison_text import format_comparison_text
 from meshkit_chaos.bisect.two_commit_comparison_runner import CompareOptions, run_comparison
 from meshkit_chaos.campaign.scenario_selection import selection_filter
-from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.bisect_jobs import commit_options
 from meshkit_chaos.ci.job_context import JobContext
-from meshkit_chaos.ci.job_page import show_summary
+from meshkit_chaos.ci.job_page import Steps, show_summary
 from meshkit_chaos.ci.pipeline_files_check import NOTHING_CHECKED, check_pipeline_files
-from meshkit_chaos.ci.results_directory import job_locking, set_aside_earlier_results
+from meshkit_chaos.ci.results_directory import build_and_keep, job_locking, set_aside_earlier_results
 from meshkit_chaos.ci.run_job import RunJobOptions, Target, run_file, select_by_file
-from meshkit_chaos.ci.steps import Steps
-from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import Problem, UsageError
-from meshkit_chaos.execution.run_request import RunRequest, Selection, TargetOptions, Timing, choose_seed
+from meshkit_chaos.execution.run_request import RunRequest, Selection, Shard, TargetOptions, Timing, choose_seed
 from meshkit_chaos.execution.scenario_test_runner import load_test_file, run_test_file
 from meshkit_chaos.gate.override_data_model import Overrides
 from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, read_policy

@@ -14,14 +14,14 @@ from meshkit_chaos.ci.results_directory import find_results
 from meshkit_chaos.ci.trusted_job import TrustedJob, import_directories
 from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.dashboard.export_selection import select_detailed
-from meshkit_chaos.dashboard.site_export import export_with_badges
+from meshkit_chaos.dashboard.static_export import export_with_badges
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
-from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.operations import PullScope, prune_results
-from meshkit_chaos.history.project_store_opener import open_project_history
+from meshkit_chaos.history.project_identity_and_namespaces import detect_project
 from meshkit_chaos.history.retention_cleanup import RetentionRules
+from meshkit_chaos.history.storage_url_opener import open_project_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.operations import send_notifications, watch_nightly_run
 from meshkit_chaos.project.lookup import existing_overrides, reading_project_at

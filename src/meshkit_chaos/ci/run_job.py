@@ -13,13 +13,18 @@ from typing import Final
 from meshkit_chaos.campaign.invocation_event_log import LOG
 from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.campaign.scenario_selection import select_scenarios
-from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.job_context import JobContext, with_tested_commit
+from meshkit_chaos.ci.job_page import Steps
 from meshkit_chaos.ci.job_variables import GIT_TOKEN, changed_variables, remove_secret_files, secret_files
-from meshkit_chaos.ci.results_directory import find_unfinished, finish_results, job_locking, roll_back, start_results
+from meshkit_chaos.ci.results_directory import (
+    build_and_keep,
+    find_unfinished,
+    finish_results,
+    job_locking,
+    roll_back,
+    start_results,
+)
 from meshkit_chaos.ci.series import plan_series, read_series, select_series
-from meshkit_chaos.ci.steps import Steps
-from meshkit_chaos.ci.tested_binaries import build_and_keep
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, EnvironmentDirty, UsageError
 from meshkit_chaos.execution.run_command_orchestration import run_scenarios
@@ -28,6 +33,7 @@ from meshkit_chaos.execution.run_request import (
     Permissions,
     RunRequest,
     Selection,
+    Shard,
     TargetOptions,
     Timing,
     choose_seed,
@@ -35,7 +41,7 @@ from meshkit_chaos.execution.run_request import (
 from meshkit_chaos.gate.commit_name_resolution import pin_subject
 from meshkit_chaos.gate.retest import prepare_run
 from meshkit_chaos.input_files import load_scenarios_alone, named_environment_file, read_document
-from meshkit_chaos.judge.exit_code import exit_code
+from meshkit_chaos.judge.verdict_and_finding_types import exit_code
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project, default_environment, reading_project_at
 from meshkit_chaos.project.settings import Cluster, ProjectSettings

@@ -12,7 +12,7 @@ from typing import Final
 import msgspec
 
 from meshkit_chaos.campaign.result_loader import Results
-from meshkit_chaos.campaign.retries import DEFAULT_RETRIES
+from meshkit_chaos.campaign.scenario_loop import DEFAULT_RETRIES
 from meshkit_chaos.ci.trusted_job import TrustedJob
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
@@ -24,7 +24,7 @@ from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
 from meshkit_chaos.gate.scenario_definition_types import Place
 from meshkit_chaos.gate.sources import open_sources
 from meshkit_chaos.git import cached_git_queries
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.input_files import load_scenarios_alone, read_document
 from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger

@@ -16,8 +16,7 @@ from typing import Final
 import click
 
 from meshkit_chaos.cli.ci_log_command_escaping import sanitized_output
-from meshkit_chaos.cli.command_group import CommandGroup
-from meshkit_chaos.cli.verbosity import add_verbosity_options, logging_to_stderr
+from meshkit_chaos.cli.verbosity import CommandGroup, add_verbosity_options, logging_to_stderr
 from meshkit_chaos.errors import ChaosError, DocumentError
 from meshkit_chaos.exit_status import TRACEBACK_VARIABLE, log_internal_error, note_stop_signal, tracking_exit_status
 from meshkit_chaos.logs import logger, redact
@@ -35,8 +34,8 @@ _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
         "plan": ("meshkit_chaos.cli.plan", "Show what a run would do, or why it cannot run."),
         "calibrate": ("meshkit_chaos.cli.calibrate", "Freeze and kill all members to find indicators that miss an outage."),
         "list": ("meshkit_chaos.cli.list", "List the available faults, or the scenarios of a file."),
-        "rule": ("meshkit_chaos.cli.rule", "Explain a lint rule."),
-        "schema": ("meshkit_chaos.cli.schema", "Print the JSON Schema of a file type, for editors."),
+        "rule": ("meshkit_chaos.cli.list", "Explain a lint rule."),
+        "schema": ("meshkit_chaos.cli.list", "Print the JSON Schema of a file type, for editors."),
     },
     "Run": {
         "run": ("meshkit_chaos.cli.run", "Run scenarios and evaluate their objectives."),
@@ -50,13 +49,13 @@ _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
             "meshkit_chaos.cli.check_history",
             "Check recorded client operations for lost writes and stale reads.",
         ),
-        "export-history": ("meshkit_chaos.cli.export_history", "Print the client operations that a run recorded."),
+        "export-history": ("meshkit_chaos.cli.check_history", "Print the client operations that a run recorded."),
         "history": ("meshkit_chaos.cli.history", "Store, list, compare and synchronise the results of past runs."),
         "dashboard": ("meshkit_chaos.cli.dashboard", "Serve or export a dashboard of results and trends."),
     },
     "Investigate": {
         "bisect": ("meshkit_chaos.cli.bisect", "Find the commit that made a scenario fail."),
-        "compare": ("meshkit_chaos.cli.compare", "Build two commits, run scenarios on both, and compare the results."),
+        "compare": ("meshkit_chaos.cli.bisect", "Build two commits, run scenarios on both, and compare the results."),
         "shrink": ("meshkit_chaos.cli.shrink", "Reduce a failing scenario to the fewest and mildest faults."),
         "worst": ("meshkit_chaos.cli.worst", "Find the injection offset that causes the longest recovery."),
         "mutate": ("meshkit_chaos.cli.mutate", "Check that objectives fail when a stored run's samples are distorted."),
@@ -64,10 +63,13 @@ _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
     "CI and release": {
         "gate": ("meshkit_chaos.cli.gate", "Decide whether a build may be released, based on its results."),
         "ci": ("meshkit_chaos.cli.ci", "Do the work of one CI job, on any CI system."),
-        "pipelines": ("meshkit_chaos.cli.pipelines", "Generate CI pipelines, and check them for steps that hide failures."),
+        "pipelines": (
+            "meshkit_chaos.cli.pipelines_init",
+            "Generate CI pipelines, and check them for steps that hide failures.",
+        ),
         "notify": ("meshkit_chaos.cli.notify", "Send notifications and open tickets for results."),
         "comment": (
-            "meshkit_chaos.cli.comment",
+            "meshkit_chaos.cli.bisect",
             "Post a bisect result on its ticket, or a compare result on its pull request.",
         ),
         "native": ("meshkit_chaos.cli.native", "Build, verify and compare native (ahead-of-time compiled) binaries."),

@@ -1,4 +1,4 @@
-"""The ``bisect`` command, which finds the commit that made a scenario fail."""
+"""The ``bisect`` and ``compare`` commands, and ``comment``, which posts their results from a job that builds nothing."""
 
 from __future__ import annotations
 
@@ -8,6 +8,10 @@ from typing import Final
 
 import click
 
+from meshkit_chaos.bisect.build_comparison_text import format_comparison_text
+from meshkit_chaos.bisect.paired_build_statistics import MAX_PAIRS
+from meshkit_chaos.bisect.pull_request_comment import describe_posts, post_on_pull_request, post_on_tickets
+from meshkit_chaos.bisect.result_json_types import BisectResult, parse_result_file
 from meshkit_chaos.bisect.search_orchestration import (
     DEFAULT_CERTAINTY,
     DEFAULT_RUNS,
@@ -18,7 +22,9 @@ from meshkit_chaos.bisect.search_orchestration import (
     run_bisect,
 )
 from meshkit_chaos.bisect.single_commit_runner import CommitOptions
+from meshkit_chaos.bisect.two_commit_comparison_runner import CompareOptions, run_comparison
 from meshkit_chaos.cli.history_options import HISTORY
+from meshkit_chaos.cli.notify_options import ROUTES_OPTION
 from meshkit_chaos.cli.options import (
     ALLOW,
     CONTEXT,
@@ -26,15 +32,19 @@ from meshkit_chaos.cli.options import (
     FILE,
     FORMAT,
     OUT,
+    SEED,
     SOURCE,
+    TAGS,
     VARS,
     format_json,
     parse_key_values,
     parse_nonnegative_duration,
 )
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.run_request import choose_seed
 from meshkit_chaos.history.linked_worktrees import with_history_folder
-from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.history.storage_url_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.input_files import MODULES, read_document
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project
@@ -198,3 +208,146 @@ def _parse_certainty(text: str) -> float:
     if not 0.5 <= share <= 0.999:
         raise UsageError(f"--certainty {text} is out of range", hint="use a value from 50% to 99.9%")
     return share
+
+
+# The ``comment`` command, which posts the result of ``bisect`` or ``compare`` on a ticket or a pull request.
+#
+# It is a separate command so that the builds under test never see its access tokens.
+
+
+@click.command("comment", epilog="Example: meshkit-chaos comment chaos-bisect/bisect.json --routes chaos-notify.yaml")
+@click.argument("file", metavar="RESULT", type=click.Path(path_type=Path))
+@ROUTES_OPTION
+@HISTORY
+@click.option("--link", metavar="URL", default="", help="The URL of the bisect report, to link from a comment on a ticket.")
+@click.option("--head", metavar="COMMIT", help="Comment on the pull request whose head commit has this full hash.")
+@click.option(
+    "--author",
+    metavar="LOGIN",
+    default="github-actions[bot]",
+    show_default=True,
+    help="The GitHub login that GITHUB_TOKEN belongs to.",
+)
+@FORMAT
+def comment_command(file: Path, routes: Path, history: str, link: str, head: str | None, author: str, form: str) -> int:
+    """Post the RESULT of `bisect` or `compare` as a comment. Running the command twice does not post a duplicate.
+
+    A bisect.json is posted on the open ticket for its failure, in each issue tracker of the routes file. A compare.json is
+    posted on a GitHub pull request, as one comment that later runs update. As in a GitHub workflow, GITHUB_TOKEN,
+    GITHUB_REPOSITORY and GITHUB_API_URL identify the repository.
+
+    Exits with code 2 if the comment could not be posted.
+    """
+    result = parse_result_file(read_document(file), path=str(file))
+    if isinstance(result, BisectResult):
+        posted = list(post_on_tickets(result, routes=routes, history=history, link=link))
+        reason = f"{result.scenario} has no open ticket"
+    elif head is None:
+        raise UsageError(
+            "cannot determine which pull request to comment on", hint="pass the pull request's head commit with --head"
+        )
+    else:
+        posted = list(post_on_pull_request(result, head=head, author=author))
+        reason = f"no open pull request has the head commit {head}"
+    if form == "json":
+        click.echo(format_json([{"did": did, "url": url} for did, url in posted]))
+    else:
+        logger.info(describe_posts(posted) or f"no comment was posted: {reason}")
+    return 0
+
+
+@click.command("compare", epilog="Example: meshkit-chaos compare origin/main HEAD --changed --allow-commands")
+@click.argument("base")
+@click.argument("head")
+@click.argument("selection", nargs=-1)
+@FILE
+@ENVIRONMENT_FILE
+@SOURCE
+@TAGS
+@click.option(
+    "--changed",
+    is_flag=True,
+    help=f"Run only the scenarios that cover the changed source files. {MODULES} maps source files to scenarios.",
+)
+@click.option(
+    "--runs",
+    type=click.IntRange(1, MAX_PAIRS),
+    help="The number of runs for each build.  [default: 12, or a few more if there are many objectives]",
+)
+@click.option("--for", "lasting", metavar="DURATION", help="Start no new pair of runs after this much time.")
+@SEED
+@click.option(
+    "--spread",
+    metavar="DURATION",
+    help="Delay the first fault by a varying time of up to DURATION. A scenario's own `spread` setting takes precedence.",
+)
+@click.option(
+    "--offset",
+    "moment",
+    metavar="DURATION",
+    help="In every run, wait exactly DURATION between the baseline phase and the first fault, and use the same random seed.",
+)
+@click.option(
+    "--files-from",
+    "documents_of",
+    metavar="COMMIT",
+    help="Take the scenario and environment files for both builds from this commit.  [default: HEAD]",
+)
+@click.option(
+    "--release-of",
+    metavar="COMMIT",
+    help="Upgrade both builds from this commit's last release, as bisect does.  [default: each build's own last release]",
+)
+@OUT(default=Path("chaos-compare"))
+@VARS
+@CONTEXT
+@ALLOW
+@FORMAT
+def compare_command(
+    base: str,
+    head: str,
+    selection: tuple[str, ...],
+    file: Path,
+    environment: Path | None,
+    source: Path | None,
+    tags: tuple[str, ...],
+    changed: bool,
+    runs: int | None,
+    lasting: str | None,
+    seed: int | None,
+    spread: str | None,
+    moment: str | None,
+    documents_of: str | None,
+    release_of: str | None,
+    out: Path,
+    given: tuple[str, ...],
+    allow: bool,
+    form: str,
+) -> int:
+    """Build the commits BASE and HEAD, run the SELECTION of scenarios on each in turn, and compare the results.
+
+    Exits with code 0 if there is no evidence that HEAD is worse, 1 if HEAD is slower or fails more often, and 2 if the
+    comparison is inconclusive. Two equal builds are reported as different in at most 5 % of comparisons.
+    """
+    options = CommitOptions(
+        file=file,
+        environment=environment,
+        source=source,
+        variables=parse_key_values(given, option="--var"),
+        out=out,
+        allow_commands=allow,
+    )
+    repository = options.repository()
+    turns = CompareOptions(
+        base=repository.commit(base),
+        head=repository.commit(head),
+        runs=runs,
+        time_budget=None if lasting is None else parse_nonnegative_duration(lasting, option="--for"),
+        seed=choose_seed(seed, None),
+        moment=None if moment is None else parse_nonnegative_duration(moment, option="--offset"),
+        spread=parse_nonnegative_duration(spread, option="--spread"),
+        release_of=repository.commit(release_of) if release_of else None,
+    )
+    result = run_comparison(options, turns, files_from=documents_of or head, selection=selection, tags=tags, changed=changed)
+    click.echo(format_json(to_plain_data(result)) if form == "json" else f"\n{format_comparison_text(result)}")
+    return result.exit_code

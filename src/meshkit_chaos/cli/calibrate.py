@@ -22,9 +22,9 @@ from meshkit_chaos.cli.options import (
     parse_key_values,
 )
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.calibration_run import run_calibration
 from meshkit_chaos.execution.run_request import Locking, Permissions, TargetOptions
 from meshkit_chaos.indicator_calibration.outage_scenarios import OUTAGES, Outage
+from meshkit_chaos.indicator_calibration.runner import run_calibration
 from meshkit_chaos.indicator_calibration.text_report import format_calibration
 from meshkit_chaos.logs import logger, redact
 from meshkit_chaos.slo import Duration

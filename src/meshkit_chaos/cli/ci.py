@@ -9,10 +9,10 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.ci.bisect_jobs import bisect_new_failures
 from meshkit_chaos.ci.given_build_job import run_given_build
 from meshkit_chaos.ci.job_context import detect_job
+from meshkit_chaos.ci.job_page import Steps
 from meshkit_chaos.ci.job_variables import changed_variables, unset_inputs
 from meshkit_chaos.ci.pull_request_jobs import check_pull_request, compare_with_base
 from meshkit_chaos.ci.results_directory import set_aside_earlier_results
@@ -25,8 +25,7 @@ from meshkit_chaos.ci.run_job import (
     select_targets,
     unprivileged,
 )
-from meshkit_chaos.ci.steps import Steps
-from meshkit_chaos.ci.trusted_checkout import deepen_checkout, fetch_branches, read_job_project
+from meshkit_chaos.ci.trusted_job import deepen_checkout, fetch_branches, read_job_project
 from meshkit_chaos.cli.ci_options import (
     BUILD,
     CLUSTER,
@@ -40,10 +39,10 @@ from meshkit_chaos.cli.ci_options import (
     job_input,
 )
 from meshkit_chaos.cli.ci_trusted import TRUSTED_COMMANDS
-from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.options import ALLOW, ALLOW_CORDON, ALLOW_UPGRADE, ALLOW_WRITES, CONTEXT, parse_duration_option
 from meshkit_chaos.cli.pipelines_init import regenerate_pipelines
-from meshkit_chaos.execution.run_request import MAX_REPEAT, MAX_SEED, Permissions
+from meshkit_chaos.cli.verbosity import CommandGroup
+from meshkit_chaos.execution.run_request import MAX_REPEAT, MAX_SEED, Permissions, Shard
 from meshkit_chaos.project.lookup import project_or_defaults
 
 _HOLDS_SECRETS = click.option(

@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.ci.steps import Console, Steps
+from meshkit_chaos.ci.job_page import Console, Steps
 from meshkit_chaos.cli.app import run_guarded
 from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
 from meshkit_chaos.cli.options import FORMAT, format_json, print_or_discard, should_use_colour, terminal_width

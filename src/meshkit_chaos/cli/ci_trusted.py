@@ -14,6 +14,7 @@ from meshkit_chaos.ci.announcement import announce_run
 from meshkit_chaos.ci.bisect_jobs import comment_on_tickets
 from meshkit_chaos.ci.gate_job import GATE, GateRequest, OverrideRequest, gate_release, remove_earlier_decision
 from meshkit_chaos.ci.job_context import detect_job
+from meshkit_chaos.ci.job_page import Steps
 from meshkit_chaos.ci.reporting_jobs import (
     export_dashboard,
     notify_about_artifacts,
@@ -24,7 +25,6 @@ from meshkit_chaos.ci.reporting_jobs import (
 from meshkit_chaos.ci.results_directory import RESULTS
 from meshkit_chaos.ci.run_job import RunJobOptions
 from meshkit_chaos.ci.series import SERIES, write_series
-from meshkit_chaos.ci.steps import Steps
 from meshkit_chaos.ci.trusted_job import TrustedJob, open_trusted_job
 from meshkit_chaos.cli.ci_options import (
     BUILD,
@@ -40,8 +40,8 @@ from meshkit_chaos.cli.ci_options import (
 )
 from meshkit_chaos.cli.gate_options import parse_subject
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.gate.tested_digests import TESTED
-from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE
+from meshkit_chaos.gate.release_check_workflow import TESTED
+from meshkit_chaos.history.storage_url_opener import HISTORY_VARIABLE
 
 _HISTORY = click.option(
     "--history",

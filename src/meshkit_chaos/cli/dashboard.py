@@ -7,20 +7,19 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS
 from meshkit_chaos.cli.history_options import add_history_options
-from meshkit_chaos.cli.options import FORMAT, format_json
-from meshkit_chaos.cli.project_defaults import LISTED_POLICY_FILE, from_project
+from meshkit_chaos.cli.options import FORMAT, LISTED_POLICY_FILE, format_json, from_project
+from meshkit_chaos.cli.verbosity import CommandGroup
 from meshkit_chaos.dashboard.data_source_assembly import build_sources
 from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES
 from meshkit_chaos.dashboard.monitoring.grafana_json_generator import render_grafana_files
 from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
 from meshkit_chaos.dashboard.server.startup import serve
-from meshkit_chaos.dashboard.site_export import export_with_badges
+from meshkit_chaos.dashboard.static_export import export_with_badges
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.current_project import detect_project
-from meshkit_chaos.history.project_store_opener import open_history, open_project_history
+from meshkit_chaos.history.project_identity_and_namespaces import detect_project
+from meshkit_chaos.history.storage_url_opener import open_history, open_project_history
 from meshkit_chaos.project.lookup import existing_overrides
 from meshkit_chaos.text_formatting import format_count
 

@@ -17,9 +17,8 @@ import msgspec
 from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.campaign.scenario_loop import Campaign
 from meshkit_chaos.cli.options import FORMAT, format_json
-from meshkit_chaos.cli.verdict_output import print_verdict
+from meshkit_chaos.cli.run import print_verdict
 from meshkit_chaos.demo_history.generator import generate_history
-from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE, DeployedRunTarget, RunTarget, SimulatedRunTarget
@@ -37,6 +36,7 @@ from meshkit_chaos.logs import logger
 from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SimulatedMesh
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
+from meshkit_chaos.scratch import make_folders
 
 EXIT_UNEXPECTED_VERDICT: Final = 1
 

@@ -6,12 +6,19 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.gate_options import LOG, POLICY_REF, SIGNERS, parse_subject
 from meshkit_chaos.cli.gate_override import override_command, revoke_command
 from meshkit_chaos.cli.history_options import HISTORY, add_history_options
-from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, should_use_colour
-from meshkit_chaos.cli.project_defaults import POLICY_FILE, from_project, is_given
+from meshkit_chaos.cli.options import (
+    FORMAT,
+    POLICY_FILE,
+    format_json,
+    from_project,
+    is_given,
+    parse_duration_option,
+    should_use_colour,
+)
+from meshkit_chaos.cli.verbosity import CommandGroup
 from meshkit_chaos.clock import SystemClock, format_iso
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.audit_log import GateLog, verify_log
@@ -19,16 +26,13 @@ from meshkit_chaos.gate.backtest import run_backtest
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.policy_selftest import run_self_test
-from meshkit_chaos.gate.release_check_workflow import Gate, check_release
-from meshkit_chaos.gate.shared_history import find_shared_history
-from meshkit_chaos.gate.tested_digests import TESTED
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.gate.release_check_workflow import TESTED, Gate, check_release, find_shared_history
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project, existing_overrides
-from meshkit_chaos.report.gate_json import decision_json
-from meshkit_chaos.report.gate_junit import decision_junit
+from meshkit_chaos.report.gate_junit import decision_json, decision_junit
 from meshkit_chaos.report.gate_markdown import decision_markdown
 from meshkit_chaos.report.gate_text import decision_text
 from meshkit_chaos.report.gate_wording import format_headline, format_log_entry

@@ -8,8 +8,7 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.cli.options import parse_key_values
-from meshkit_chaos.cli.project_defaults import trust_ref
+from meshkit_chaos.cli.options import parse_key_values, trust_ref
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.commit_name_resolution import pin_subject

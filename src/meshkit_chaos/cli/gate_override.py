@@ -8,8 +8,7 @@ import click
 
 from meshkit_chaos.cli.ci_log_command_escaping import print_unescaped
 from meshkit_chaos.cli.gate_options import LOG, parse_pinned_subject
-from meshkit_chaos.cli.options import parse_duration_option
-from meshkit_chaos.cli.project_defaults import from_project
+from meshkit_chaos.cli.options import from_project, parse_duration_option
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.override_draft import AcceptedResult, OverrideDraft, add_override, split_objectives
 from meshkit_chaos.gate.overrides_file_writer import (

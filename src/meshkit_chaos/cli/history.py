@@ -9,9 +9,8 @@ import click
 import msgspec
 from msgspec import to_builtins
 
-from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.commit_labels import with_stored_commit
-from meshkit_chaos.cli.history_lease import lease_command
+from meshkit_chaos.cli.history_lease import lease_command, project_command
 from meshkit_chaos.cli.history_maintenance import (
     invalidate_command,
     prune_command,
@@ -20,21 +19,21 @@ from meshkit_chaos.cli.history_maintenance import (
     verify_command,
 )
 from meshkit_chaos.cli.history_options import add_history_options
-from meshkit_chaos.cli.history_project import project_command
 from meshkit_chaos.cli.history_transfer import export_command, pull_command, push_command
 from meshkit_chaos.cli.options import FORMAT, format_json, parse_key_values
+from meshkit_chaos.cli.verbosity import CommandGroup
 from meshkit_chaos.errors import ChaosError, HistoryProblem, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file
 from meshkit_chaos.gate.stored_decisions import store_decision
-from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
-from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG
+from meshkit_chaos.history.evidence_archives import INVOCATION_LOG
 from meshkit_chaos.history.operations import Imported, describe_imports, import_results, reject_import
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.project_identity_and_namespaces import detect_project
 from meshkit_chaos.history.result_grouping_by_cluster import build_labels, cluster_of, deciding_result
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.scenario_renames import apply_current_ids, current_ids, query_with_current_ids
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.report.history_text import (

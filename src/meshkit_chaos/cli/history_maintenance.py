@@ -7,19 +7,18 @@ import getpass
 import click
 
 from meshkit_chaos.cli.history_options import add_history_options
-from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
-from meshkit_chaos.cli.project_defaults import is_given
+from meshkit_chaos.cli.options import FORMAT, format_json, is_given, parse_duration_option
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.execution.report_file_writer import render_reports
-from meshkit_chaos.gate.shared_history import find_shared_history
+from meshkit_chaos.gate.release_check_workflow import find_shared_history
+from meshkit_chaos.history.index_consistency_check import CheckReport, rebuild_index, verify_history
 from meshkit_chaos.history.operations import prune_results
-from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.repair import repair_history
 from meshkit_chaos.history.retention_cleanup import (
     OldBundle,
     RetentionRules,
 )
-from meshkit_chaos.history.verification_and_index_rebuild import CheckReport, rebuild_index, verify_history
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.report.history_text import align_columns, format_utc_minute

@@ -7,8 +7,8 @@ from typing import TypeVar
 
 import click
 
-from meshkit_chaos.cli.project_defaults import artifacts_location, from_project, local_history
-from meshkit_chaos.history.project_store_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.cli.options import artifacts_location, from_project, local_history
+from meshkit_chaos.history.storage_url_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
 
 HISTORY = click.option(
     "--history",

@@ -8,14 +8,13 @@ from typing import TYPE_CHECKING
 import click
 
 from meshkit_chaos.cli.history_options import add_history_options
-from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
-from meshkit_chaos.cli.project_defaults import require_remote
+from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option, require_remote
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.commit_name_resolution import with_full_hashes
 from meshkit_chaos.history.bundle_evaluation import no_documents
 from meshkit_chaos.history.operations import PullScope, Transfer, export_results, pull_results, push_results
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.text_formatting import format_count
 
 if TYPE_CHECKING:

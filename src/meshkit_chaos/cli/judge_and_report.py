@@ -9,14 +9,13 @@ import click
 from meshkit_chaos.campaign.invocation_event_log import LOG
 from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins, write_verdict
 from meshkit_chaos.cli.options import FORMAT
-from meshkit_chaos.cli.verdict_output import print_verdict
+from meshkit_chaos.cli.run import print_verdict
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.report_file_writer import ReportedResults, report_results, rewrite_verdicts
 from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.input_files import load_scenarios_alone
-from meshkit_chaos.judge.exit_code import exit_code
 from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
+from meshkit_chaos.judge.verdict_and_finding_types import Verdict, exit_code
 from meshkit_chaos.report.verdict_json import encode_verdict
 from meshkit_chaos.run_journal.stored_run_reader import read_record
 from meshkit_chaos.scenario.model import ScenarioFile

@@ -7,16 +7,14 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.commit_labels import with_stored_commit
 from meshkit_chaos.cli.history_options import HISTORY
-from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_key_values
-from meshkit_chaos.cli.project_defaults import require_build_environment
-from meshkit_chaos.durable_files import write_durably
+from meshkit_chaos.cli.options import ALLOW, FORMAT, VARS, format_json, parse_key_values, require_build_environment
+from meshkit_chaos.cli.verbosity import CommandGroup
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.native_builds import BUILD_RESULT_FILE, build_binaries, read_build_report
 from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
@@ -30,6 +28,7 @@ from meshkit_chaos.report.binary_verification_reports import (
 )
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_file_model import NativeRequirement
+from meshkit_chaos.scratch import write_durably
 from meshkit_chaos.slo import Ratio
 from meshkit_chaos.text_formatting import format_count
 

@@ -9,8 +9,7 @@ from typing import Final, TypeVar
 import click
 
 from meshkit_chaos.authoring.scenario_file_appender import append_scenario, read_scenario_file, write_with_tests
-from meshkit_chaos.cli.options import parse_duration_option
-from meshkit_chaos.cli.project_defaults import SCENARIO_FILE
+from meshkit_chaos.cli.options import SCENARIO_FILE, parse_duration_option
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.input_files import SCENARIOS

@@ -1,37 +1,154 @@
-"""The ``notify`` command group, and its ``status``, ``resolve`` and ``lint`` commands."""
+"""The ``notify`` command group, and its commands for setting up routes and inspecting the outbox."""
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import getpass
+import importlib.resources
+import json
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 import click
+import msgspec
 
 from meshkit_chaos.cli.app import USAGE
 from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
-from meshkit_chaos.cli.command_group import CommandGroup
 from meshkit_chaos.cli.history_options import add_history_options
-from meshkit_chaos.cli.notify_init import init_command
-from meshkit_chaos.cli.notify_listen import listen_command
 from meshkit_chaos.cli.notify_options import ROUTES_OPTION, format_next_attempt, serialize_outbox_entry
 from meshkit_chaos.cli.notify_preview import preview_command
 from meshkit_chaos.cli.notify_send import flush_command, send_command, test_command, watch_command
 from meshkit_chaos.cli.options import FORMAT, format_json
+from meshkit_chaos.cli.verbosity import CommandGroup
+from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.project_store_opener import open_history
-from meshkit_chaos.input_files import load_sibling_labels, read_document
+from meshkit_chaos.history.project_identity_and_namespaces import PLACEHOLDER_NAME, origin_repository
+from meshkit_chaos.history.storage_url_opener import open_history
+from meshkit_chaos.input_files import ROUTES, load_sibling_labels, read_document
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
+from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.notify.channels.webhook.sender import Document, Webhook
 from meshkit_chaos.notify.operations import EXIT_UNDELIVERED
 from meshkit_chaos.notify.outbox import Outbox, OutboxRow, Resolution
-from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
+from meshkit_chaos.notify.outbox_workers import store_delivery_records
+from meshkit_chaos.notify.routes_file import read_routes
 from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.notify.signing import HEADER, verified
 from meshkit_chaos.project.lookup import current_project
 from meshkit_chaos.report.history_text import align_columns, format_utc_minute
+from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
 from meshkit_chaos.text_formatting import format_count
 from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems
+
+
+@click.command("listen", epilog="Example: meshkit-chaos notify listen own --address address.txt")
+@click.argument("channel")
+@ROUTES_OPTION
+@click.option("--address", type=click.Path(path_type=Path), help="Write the URL that the receiver listens on to this file.")
+@click.option("--count", type=click.IntRange(1), help="Exit after this many messages.  [default: run until interrupted]")
+@FORMAT
+def listen_command(channel: str, routes: Path, address: Path | None, count: int | None, form: str) -> int:
+    """Run a local test receiver for the webhook CHANNEL, and print each message that has a valid signature.
+
+    The receiver listens on a free loopback port. It rejects and reports messages with an invalid signature.
+    """
+    routes_file = read_routes(routes)
+    found = next((configured for configured in routes_file.routing.channels if configured.id == channel), None)
+    if not isinstance(found, Webhook):
+        names = (
+            ", ".join(configured.id for configured in routes_file.routing.channels if isinstance(configured, Webhook)) or "none"
+        )
+        raise UsageError(f"{routes} has no webhook {channel!r}", hint=f"available: {names}")
+    secret = routes_file.secrets.read(found.secret, purpose=f"the secret of {channel}")
+    try:
+        asyncio.run(_WebhookReceiver(secret=secret, form=form, count=count).serve(lambda url: _announce_url(url, address)))
+    except KeyboardInterrupt:
+        return 0
+    return 0
+
+
+def _announce_url(url: str, address_file: Path | None) -> None:
+    """Log the receiver's URL, and write it to ``address_file`` if given. Raises UsageError if that fails."""
+    if address_file is not None:
+        try:
+            address_file.write_text(f"{url}\n", encoding="utf-8")
+        except OSError as error:
+            raise UsageError(
+                f"--address {address_file} cannot be written: {error.strerror}", hint="choose another file"
+            ) from error
+    logger.info(f"listening on {url}")
+
+
+class _WebhookReceiver:
+    """A webhook receiver that verifies signatures and prints each message once per idempotency key."""
+
+    def __init__(self, *, secret: str, form: str, count: int | None) -> None:
+        self._secret = secret
+        self._output_format = form
+        self._count = count
+        self._seen_keys: set[str] = set()
+        self._done = asyncio.Event()
+
+    async def serve(self, on_listening: Callable[[str], None]) -> None:
+        """Listen on loopback, pass the URL to ``on_listening``, and return once the requested number of messages arrived."""
+        async with serve_on_loopback(self) as url:
+            on_listening(url)
+            await self._done.wait()
+
+    async def __call__(self, request: Request) -> HttpResponse:
+        """Handle a webhook request: reject it with 401 unless it is a correctly signed POST, and print a new message."""
+        header = request.headers.get(HEADER.lower(), "")
+        if request.method != "POST" or not verified(self._secret, request.body, header, now_s=SystemClock().wall_ns() // 10**9):
+            logger.warning(
+                f"rejected a {request.method} request: its signature is too old, or was not made with this channel's secret"
+            )
+            return HttpResponse.from_json({"error": "the signature is invalid"}, status=401)
+        key = request.headers.get("idempotency-key", "")
+        if key not in self._seen_keys:
+            self._seen_keys.add(key)
+            click.echo(self._format_message(request.body))
+            if self._count is not None and len(self._seen_keys) >= self._count:
+                self._done.set()
+        return HttpResponse.from_json({"taken": key})
+
+    def _format_message(self, body: bytes) -> str:
+        """Format a webhook body for printing, as the raw JSON or as a one-line summary."""
+        if self._output_format == "json":
+            return body.decode("utf-8")
+        document = msgspec.json.decode(body, type=Document)
+        return escape_unprintable(one_line(f"{document.occasion}: {document.message.title}"))
+
+
+@click.command("init", epilog="Example: meshkit-chaos notify init && meshkit-chaos notify preview")
+@click.argument("folder", metavar="[DIR]", required=False, type=click.Path(path_type=Path), default=Path())
+@FORMAT
+def init_command(folder: Path, form: str) -> int:
+    """Create an example chaos-notify.yaml in DIR (default: the current directory). It sends all events to a chat channel, and
+    opens tickets for failures.
+
+    Exits with code 4 if the file already exists.
+    """
+    place = folder / ROUTES
+    text = (importlib.resources.files("meshkit_chaos") / "starter" / ROUTES).read_text(encoding="utf-8")
+    if repository := origin_repository(folder if folder.is_dir() else Path()):
+        text = text.replace(f"project: {PLACEHOLDER_NAME}", f"project: {json.dumps('/'.join(repository.split('/')[-2:]))}")
+    try:
+        folder.mkdir(parents=True, exist_ok=True)
+        with place.open("x", encoding="utf-8", newline="\n") as file:
+            file.write(text)
+    except FileExistsError as error:
+        raise UsageError(
+            f"nothing was written, because {place} already exists", hint="edit that file, or choose another directory"
+        ) from error
+    except OSError as error:
+        raise UsageError(f"{place} cannot be written: {error.strerror}", hint="choose another directory") from error
+    click.echo(format_json([str(place)]) if form == "json" else str(place))
+    logger.info("next: configure your channels in this file; `meshkit-chaos notify preview RESULTS` shows what would be sent")
+    return 0
+
 
 _MORE_COMMANDS: Final = (
     send_command,

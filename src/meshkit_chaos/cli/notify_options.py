@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.cli.project_defaults import from_project
+from meshkit_chaos.cli.options import from_project
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.input_files import OVERRIDES, ROUTES
 from meshkit_chaos.json_codec import to_plain_data

@@ -21,23 +21,26 @@ from meshkit_chaos.errors import CannotRun, HistoryProblem, UsageError
 from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_override_decisions
 from meshkit_chaos.history.bundle_evaluation import EvaluatedBundle, evaluate_evidence
-from meshkit_chaos.history.current_project import detect_project
 from meshkit_chaos.history.damaged_results import collect_results
+from meshkit_chaos.history.project_identity_and_namespaces import detect_project
 from meshkit_chaos.history.project_registry import UnknownProject
-from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
-from meshkit_chaos.notify.project_jobs_loader import load_project_jobs
 from meshkit_chaos.notify.result_import_and_enqueue import preview_notifications
-from meshkit_chaos.notify.route_explanations import ExplainedEvent, explain_routing
+from meshkit_chaos.notify.route_matching import ExplainedEvent, explain_routing
 from meshkit_chaos.notify.routes_file import RoutesFile, open_channel, read_routes
 from meshkit_chaos.notify.routing_config_model import Routing
-from meshkit_chaos.notify.sender_protocol import RequestPreview, Sender
-from meshkit_chaos.notify.sender_result_checks import call_channel
-from meshkit_chaos.notify.trigger_event_builders import build_gate_triggers, build_results_trigger, resolve_invocation
+from meshkit_chaos.notify.sender_protocol import RequestPreview, Sender, call_channel
+from meshkit_chaos.notify.trigger_event_builders import (
+    build_gate_triggers,
+    build_results_trigger,
+    load_project_jobs,
+    resolve_invocation,
+)
 from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.text_formatting import format_count

@@ -9,8 +9,7 @@ import click
 
 from meshkit_chaos.cli.history_options import add_history_options
 from meshkit_chaos.cli.notify_options import DECISION, LEASE, OVERRIDES_OPTION, ROUTES_OPTION, WAIT, serialize_outbox_entry
-from meshkit_chaos.cli.options import FORMAT, format_json, parse_duration_option
-from meshkit_chaos.cli.project_defaults import POLICY_FILE
+from meshkit_chaos.cli.options import FORMAT, POLICY_FILE, format_json, parse_duration_option
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.input_files import POLICY
 from meshkit_chaos.json_codec import to_plain_data
@@ -24,11 +23,11 @@ from meshkit_chaos.notify.operations import (
     send_notifications,
     watch_nightly_run,
 )
-from meshkit_chaos.notify.pending_message_delivery import (
+from meshkit_chaos.notify.outbox_workers import (
     build_test_action,
 )
 from meshkit_chaos.notify.routes_file import open_channel, read_routes
-from meshkit_chaos.notify.sender_result_checks import call_channel
+from meshkit_chaos.notify.sender_protocol import call_channel
 
 _OUTCOMES: Final = {Delivered: "delivered", RetryLater: "again", MaybeDelivered: "unsure", Rejected: "refused"}
 """The values of ``outcome`` in the JSON output of ``notify test``."""

@@ -1,15 +1,21 @@
-"""The ``pipelines init`` command, which generates CI pipelines and upgrades them."""
+"""The ``pipelines`` commands, which generate and check CI pipelines, and publish verdicts."""
 
 from __future__ import annotations
 
 import os
 import shlex
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import click
 
+from meshkit_chaos.ci.job_page import publish_verdict
+from meshkit_chaos.ci.pipeline_files_check import check_pipeline_files
+from meshkit_chaos.cli.ci_log_command_escaping import print_ci_commands
+from meshkit_chaos.cli.lint import print_problems
 from meshkit_chaos.cli.options import FORMAT, format_json
+from meshkit_chaos.cli.verbosity import CommandGroup
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.git import directory_in_repository
 from meshkit_chaos.logs import logger
@@ -25,7 +31,7 @@ from meshkit_chaos.pipelines.setup.existing_files import (
 )
 from meshkit_chaos.pipelines.setup.project_options import PROJECT_OPTIONS, updated_project_text
 from meshkit_chaos.pipelines.setup.repository_settings import build_settings
-from meshkit_chaos.pipelines.setup.setup_notes import list_setup_notes
+from meshkit_chaos.pipelines.setup.unmet_environment_requirements import list_setup_notes
 from meshkit_chaos.project.lookup import parse_project
 from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings
 
@@ -313,3 +319,46 @@ def _reject_unsupported_options(ci: CiPlatform) -> None:
         if context.get_parameter_source(parameter.name or "") is click.core.ParameterSource.COMMANDLINE:
             for option in ci.unsupported_options.keys() & parameter.opts:
                 raise UsageError(f"{option} is not supported on {ci.title}", hint=ci.unsupported_options[option])
+
+
+@click.group("pipelines", cls=CommandGroup, epilog="Example: meshkit-chaos pipelines init github --env etcd-lab.yaml")
+def pipelines_command() -> None:
+    """Generate CI pipelines for GitHub, Azure or GitLab, and check pipelines for steps that hide failures."""
+
+
+pipelines_command.add_command(init_command)
+
+
+@pipelines_command.command("check", epilog="Example: meshkit-chaos pipelines check .github/workflows --format github")
+@click.argument("paths", nargs=-1, type=click.Path(path_type=Path))
+@click.option(
+    "--format",
+    "form",
+    type=click.Choice(["text", "json", "github"]),
+    default="text",
+    show_default=True,
+    help="The output format.",
+)
+def check_command(paths: tuple[Path, ...], form: str) -> int:
+    """Check pipeline definitions for steps that can hide a failure, releases that bypass the gate, and settings that do not fit
+    the policy or the project file. By default, the command checks the current repository. List the jobs that publish a
+    release under `release_jobs` in chaos-project.yaml.
+
+    Exits with code 0 if there are at most warnings, 1 if there are errors, 2 if no file calls meshkit-chaos, and 4 if a file
+    cannot be read or the project file is invalid.
+    """
+    return check_pipeline_files(paths, regenerate_pipelines, show=partial(print_problems, output_format=form))
+
+
+@pipelines_command.command("publish", epilog="Example: meshkit-chaos pipelines publish chaos-results --to github")
+@click.argument("out", type=click.Path(path_type=Path))
+@click.option("--to", type=click.Choice(list(PLATFORMS)), required=True, help="The CI platform on which this command runs.")
+def publish_command(out: Path, to: str) -> int:
+    """Publish the verdict of the results directory OUT as CI annotations and on the job's summary page.
+
+    The reports are regenerated from the journals, so a run that was killed is shown too. A log that contains a secret is
+    withheld. If a journal contains a secret, OUT is moved away and nothing is published.
+
+    Like `report`, the command exits with code 0 only if every scenario passed.
+    """
+    return publish_verdict(out, to, print_ci_commands)

@@ -13,16 +13,13 @@ from meshkit_chaos.campaign.scenario_selection import select_scenarios, selectio
 from meshkit_chaos.cli.options import CONTEXT, ENVIRONMENT, FILE, FORMAT, SEED, TAGS, format_json
 from meshkit_chaos.environments.kinds.driver import DeploymentReview, load_driver
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.dry_run_input_loader import load_for_plan
-from meshkit_chaos.execution.tested_files_preview import format_preview, preview_tested_files
+from meshkit_chaos.execution.tested_files_preview import format_preview, load_for_plan, preview_tested_files
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.metric_collection.host_member_capacity_estimate import detect_capacity
 from meshkit_chaos.plan import capabilities_of, make_plan
-from meshkit_chaos.plan.cordon_permission import CORDON_RISK, find_cordoning_scenarios
-from meshkit_chaos.plan.data_destruction import reject_data_destruction
 from meshkit_chaos.plan.upgrade_steps import UPGRADE_RISK, has_upgrade, require_upgrade_permission
-from meshkit_chaos.plan.write_permission import find_writers
+from meshkit_chaos.plan.write_permission import CORDON_RISK, find_cordoning_scenarios, find_writers, reject_data_destruction
 from meshkit_chaos.report.plan_timeline import format_timeline
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed

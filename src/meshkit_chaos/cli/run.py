@@ -1,4 +1,4 @@
-"""The ``run`` command, which runs the selected scenarios, evaluates them and writes the reports."""
+"""The ``run`` command, and the output of verdicts that other commands share."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from pathlib import Path
 
 import click
 
-from meshkit_chaos.campaign.shards import Shard
 from meshkit_chaos.cli.gate_options import parse_pinned_subject
 from meshkit_chaos.cli.history_options import HISTORY
 from meshkit_chaos.cli.options import (
@@ -26,10 +25,13 @@ from meshkit_chaos.cli.options import (
     parse_duration_option,
     parse_key_values,
     parse_nonnegative_duration,
+    print_or_discard,
+    should_use_colour,
+    terminal_width,
+    trust_ref,
 )
-from meshkit_chaos.cli.project_defaults import trust_ref
-from meshkit_chaos.cli.verdict_output import print_verdict
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.execution.report_file_writer import ReportedResults
 from meshkit_chaos.execution.run_command_orchestration import run_scenarios
 from meshkit_chaos.execution.run_request import (
     MAX_REPEAT,
@@ -38,12 +40,26 @@ from meshkit_chaos.execution.run_request import (
     Permissions,
     RunRequest,
     Selection,
+    Shard,
     TargetOptions,
     Timing,
     choose_seed,
 )
 from meshkit_chaos.gate.retest import prepare_run
+from meshkit_chaos.judge.verdict_and_finding_types import exit_code
 from meshkit_chaos.project.lookup import project_or_defaults
+from meshkit_chaos.report.verdict_json import encode_verdict
+
+
+def print_verdict(reported: ReportedResults, *, output_format: str) -> int:
+    """Print the verdict on stdout and return its exit code, even if stdout is closed before the output ends."""
+    verdict = reported.results.verdict
+    print_or_discard(
+        encode_verdict(verdict)
+        if output_format == "json"
+        else reported.table(colour=should_use_colour(), width=terminal_width())
+    )
+    return exit_code(verdict)
 
 
 @click.command(

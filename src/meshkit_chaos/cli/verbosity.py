@@ -1,4 +1,4 @@
-"""Log output on stderr, and the options ``--verbose`` and ``--quiet``. Data goes to stdout and is never affected."""
+"""The class of every command group, log output on stderr, and the options ``--verbose`` and ``--quiet``."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import os
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Final
 
 import click
 
@@ -61,3 +62,23 @@ def add_verbosity_options(command: click.Command, *, hidden: bool) -> None:
         command.params.append(
             click.Option(names, is_flag=True, expose_value=False, callback=_set_log_level, hidden=hidden, help=text)
         )
+
+
+_SUMMARY_LIMIT: Final = 1000  # characters; click's default is 45
+
+
+class CommandGroup(click.Group):
+    """A command group that lists untruncated summaries."""
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        del ctx
+        with formatter.section("Commands"):
+            formatter.write_dl(
+                [(name, self.commands[name].get_short_help_str(_SUMMARY_LIMIT)) for name in sorted(self.commands)]
+            )
+
+    def resolve_command(self, ctx: click.Context, args: list[str]) -> tuple[str | None, click.Command | None, list[str]]:
+        name, command, rest = super().resolve_command(ctx, args)
+        if command is not None:
+            add_verbosity_options(command, hidden=True)
+        return name, command, rest

@@ -24,7 +24,7 @@ from meshkit_chaos.cli.options import (
     parse_key_values,
     parse_nonnegative_duration,
 )
-from meshkit_chaos.cli.verdict_output import print_verdict
+from meshkit_chaos.cli.run import print_verdict
 from meshkit_chaos.errors import UsageError
 from meshkit_chaos.execution.run_request import Locking, Permissions, TargetOptions, choose_seed
 from meshkit_chaos.execution.worst_injection_time_search import search_worst_offset

@@ -1,4 +1,5 @@
-"""Builds each commit once in a clean worktree, with its own ``binaries``, and caches the output by digest.
+"""Builds each commit once in a clean worktree, adding the test files that it is too old to have, and caches the output by
+digest.
 
 Given an environment, this module returns the same environment with the binaries and images of a commit. Binaries that do not
 come from the repository are unchanged. An environment that no commit could affect is rejected.
@@ -10,18 +11,17 @@ import hashlib
 import os
 import re
 import shutil
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import Final
 
 import msgspec
 from msgspec import Struct, structs
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.commit_builds.borrowed_files import borrow_files, borrowed_digest, find_build_scripts, list_test_directory
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.commit_builds.worktrees import Worktrees
-from meshkit_chaos.durable_files import make_folders, sync_folder, write_durably
 from meshkit_chaos.environments.kinds.driver import ProjectSources, load_driver
 from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.template_substitution import render
@@ -30,11 +30,67 @@ from meshkit_chaos.input_files import load_environment_if_valid
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
 from meshkit_chaos.native_binaries.build import BuildContext, build
-from meshkit_chaos.native_binaries.directory_content import copy_content, list_build
+from meshkit_chaos.native_binaries.directory_content import copy_content, find_ignored_paths, is_skipped, list_build
 from meshkit_chaos.redaction.credentials import is_credential_name
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.binary_references import binaries_used_by, launch_texts, programs_in_binary
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
+from meshkit_chaos.scratch import make_folders, sync_folder, write_durably
+
+# Adds the test directory and build scripts to the worktree of a commit that is older than they are.
+#
+# Source files are never added, because the old commit would then run newer code. No existing file is replaced.
+
+_SCRIPT_RUNNERS: Final = re.compile(r"(sh|bash|dash|zsh|python|node|ruby|perl|pwsh)[\d.]*")
+_SHELL_SCRIPT: Final = re.compile(r"[\w./-]+\.(?:sh|bash|mk)\b")
+
+
+def find_build_scripts(binary: BinaryDescription, root: Path) -> Iterator[Path]:
+    """Yield the scripts that a build command itself names, as paths from ``root``."""
+    if not binary.build:
+        return
+    program, *arguments = binary.build
+    words = [program, *_SHELL_SCRIPT.findall(" ".join(arguments))]
+    if _SCRIPT_RUNNERS.fullmatch(Path(program).name):
+        words += [word for word in arguments if not word.startswith("-")][:1]
+    elif Path(program).name == "make":
+        words.append("Makefile")
+    for path in dict.fromkeys(os.path.normpath(Path(binary.folder, word)) for word in words):
+        if not path.startswith(("/", "../")) and os.path.isfile(root / path):  # noqa: PTH113  # the word may be too long
+            yield Path(path)
+
+
+def list_test_directory(root: Path, folder: Path, *, outputs: Collection[Path]) -> Iterator[Path]:
+    """Yield the files and links in ``folder`` as paths from ``root``, except ignored files and build ``outputs``."""
+    without, pending = {*find_ignored_paths(root / folder), *(root / path for path in outputs)}, [root / folder]
+    while pending:
+        for path in sorted(set(pending.pop().iterdir()) - without):
+            if path.is_symlink() or path.is_file():
+                yield path.relative_to(root)
+            elif path.is_dir() and not is_skipped(path) and not (path / "pyvenv.cfg").exists():
+                pending.append(path)
+
+
+def borrow_files(paths: Iterable[Path], *, root: Path, worktree: Path) -> dict[str, str]:
+    """Copy those files that the worktree lacks from ``root``, and return their digests by path. Raises OSError."""
+    borrowed = {}
+    for path in paths:
+        target = worktree / path
+        if not os.path.lexists(target) and os.path.lexists(root / path) and target.resolve().is_relative_to(worktree.resolve()):
+            target.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(root / path, target, follow_symlinks=False)
+            older = (worktree / ".git").stat().st_mtime - 60  # `make` must not take a leftover object file for up to date
+            os.utime(target, (older, older), follow_symlinks=False)
+            borrowed[str(path)] = borrowed_digest(root / path)
+    return borrowed
+
+
+def borrowed_digest(path: Path) -> str:
+    """Return the SHA-256 of a file or of a link's target, or an empty string if it cannot be read."""
+    try:
+        return hashlib.sha256(bytes(path.readlink()) if path.is_symlink() else path.read_bytes()).hexdigest()
+    except OSError:
+        return ""
 
 
 class CommitBuild(Struct, frozen=True, kw_only=True):

@@ -23,10 +23,9 @@ import platformdirs
 from meshkit_chaos.commit_builds import worktree_cleanup_main
 from meshkit_chaos.commit_builds.commit_range import Commit
 from meshkit_chaos.commit_builds.git_repository import SourceRepository
-from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.errors import EnvironmentBusy
-from meshkit_chaos.scratch import SCRATCH_PREFIX, remove_tree, scratch_directory
+from meshkit_chaos.scratch import SCRATCH_PREFIX, make_folders, remove_tree, scratch_directory
 
 _LOCK_ATTEMPTS: Final = 100
 _LOCK_RETRY_S: Final = 0.05

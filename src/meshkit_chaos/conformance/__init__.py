@@ -9,8 +9,7 @@
 A ``Case`` specifies how to open the environment, and which fault to try on it. A violated rule raises ``Broken``.
 """
 
-from meshkit_chaos.conformance.environment_deployment_fixture import deploying
-from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case, Check, undo_elsewhere
-from meshkit_chaos.conformance.rule_list_and_runner import checks, hold
+from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case, Check, deploying, undo_elsewhere
+from meshkit_chaos.conformance.fault_rules import checks, hold
 
 __all__ = ["Broken", "Case", "Check", "checks", "deploying", "hold", "undo_elsewhere"]

@@ -1,4 +1,4 @@
-"""The conformance kit's test case: an environment that can be opened repeatedly, and a fault to try on it.
+"""The conformance kit's test case: an environment that is deployed once and can be opened repeatedly.
 
 A check takes a case and returns nothing. If a rule is violated, it raises ``Broken`` with a message for the author of the
 environment or the fault.
@@ -8,17 +8,50 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from contextlib import AbstractAsyncContextManager
+import tempfile
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.fingerprints import diff_fingerprints
+from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, load_driver
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import Aim, Fault, LeverCall, LeverName, ParameterValue, States
+from meshkit_chaos.input_files import load_environment_file
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.slo import Duration
+
+
+def deploying(file: Path) -> Callable[[], AbstractAsyncContextManager[Environment]]:
+    """Return a function for ``Case.open`` that deploys the environment file afresh, with its commands allowed."""
+
+    @asynccontextmanager
+    async def deploy() -> AsyncIterator[Environment]:
+        """Deploy the environment in a temporary directory, provide it, and tear it down afterwards."""
+        description = load_environment_file(file)
+        with tempfile.TemporaryDirectory(prefix="meshkit-chaos-conformance-") as folder:
+            request = EnvironmentRequest(
+                description=description,
+                folder=Path(folder),
+                id=description.name,
+                marker=ulid(SystemClock()),
+                variables={},
+                may_run=build_allowlist(environment_commands(description)),
+            )
+            environment = load_driver(description).prepare_deployment(request)
+            try:
+                await environment.deploy()
+                yield environment
+            finally:
+                await environment.teardown()
+                await environment.close()
+
+    return deploy
+
 
 _FAULT_DURATION: Final = Duration(60 * 10**9)
 _POLL_INTERVAL_S: Final = 0.02

@@ -1,16 +1,20 @@
-"""Conformance rules for fault kinds: they do what they declare, take effect observably, and can always be reverted.
+"""The conformance rules for fault kinds, the list of all rules, and the function that runs one.
 
 Each rule's function name is published as the name of its check.
 """
 
 from __future__ import annotations
 
-from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case
+from collections.abc import Callable, Coroutine
+from typing import Any, Final
+
+from meshkit_chaos.conformance import environment_rules
+from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case, Check
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Aim, Effect, LeverCall, States
 from meshkit_chaos.faults.member_action_types import UNLISTED_LEVERS
-from meshkit_chaos.faults.target_safety_check import require_calls_on_targets, require_complete_revert
+from meshkit_chaos.faults.plugin_guards import require_calls_on_targets, require_complete_revert
 from meshkit_chaos.json_codec import decode, encode
 
 
@@ -117,3 +121,33 @@ async def others_can_undo_it(case: Case) -> None:
         await _run_calls(environment, calls)
         await case.elsewhere(environment, undo)
         await case.as_before(environment, before, f"{case.fault.kind} can be undone by another process")
+
+
+_Rule = Callable[[Case], Coroutine[Any, Any, None]]
+_ENVIRONMENT_RULES: Final[tuple[_Rule, ...]] = (
+    environment_rules.members_are_seen,
+    environment_rules.levers_act_and_are_undone,
+    environment_rules.undoing_nothing_does_nothing,
+    environment_rules.unknown_members_are_refused,
+    environment_rules.missing_levers_are_refused,
+    environment_rules.teardown_leaves_nothing,
+)
+_FAULT_RULES: Final[tuple[_Rule, ...]] = (
+    it_does_what_it_declares,
+    it_is_seen_to_bite,
+    twice_is_once,
+    half_of_it_is_undone_too,
+)
+
+
+def checks(case: Case) -> tuple[Check, ...]:
+    """Return the conformance checks for the case's fault or, if it has none, for its environment."""
+    rules = _ENVIRONMENT_RULES if case.fault is None else _FAULT_RULES
+    if case.elsewhere is not None:
+        rules = (*rules, environment_rules.others_can_undo if case.fault is None else others_can_undo_it)
+    return tuple(Check(work.__name__.replace("_", " "), work) for work in rules)
+
+
+def hold(check: Check, case: Case) -> None:
+    """Run one conformance check against a case. Raises Broken, and any error that the environment raises."""
+    case.run(check.work(case))

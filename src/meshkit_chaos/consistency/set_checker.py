@@ -1,8 +1,8 @@
-"""The ``set`` model: clients add values, and a final read must return every acknowledged one and nothing else."""
+"""The ``set`` model, and the lost writes of a set or log whose members never agreed on its contents."""
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Collection, Hashable, Sequence
 
 from msgspec import structs
 
@@ -16,6 +16,27 @@ from meshkit_chaos.consistency.operations import (
     hashable,
     in_order,
 )
+
+
+def find_missing_writes(operations: Sequence[Operation], diverged: Collection[str]) -> tuple[Anomaly, ...]:
+    """Return the acknowledged values that any of the ``diverged`` members lacks, as one anomaly.
+
+    The final read ends with the key that the members disagree about. A log's empty answers are not in the history.
+    """
+    reads = [operation for operation in operations if operation.f == "read" and operation.outcome == "ok"]
+    if not (reads and diverged):
+        return ()
+    key = reads[-1].key
+    answers = {read.member: read for read in reads if read.key == key and read.member in diverged}
+    held = [set(map(hashable, answers[member].value or ())) if member in answers else set() for member in diverged]
+    written = (
+        operation
+        for operation in operations
+        if operation.f in ("add", "enqueue") and operation.outcome == "ok" and operation.key == key
+    )
+    missing = [one for one in written if not all(hashable(one.value) in values for values in held)]
+    witness = in_order((*first_and_last(missing), *list(answers.values())[:2]))
+    return (Anomaly(kind="lost", affected=tuple(missing), witness=witness),) if missing else ()
 
 
 def check_set(operations: Sequence[Operation]) -> KeyResult:

@@ -1,24 +1,28 @@
-"""Connects the dashboard to a history and a repository, and notices when either changes."""
+"""Connects the dashboard to a history and a repository, for several threads, and notices when either changes."""
 
 from __future__ import annotations
 
+import contextlib
 import threading
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import suppress
 from functools import lru_cache, partial
 from pathlib import Path
-from typing import Final
+from threading import Lock
+from typing import Any, Final
 
+import msgspec
 from msgspec import structs
 
+from meshkit_chaos.campaign.invocation_event_log import Line
+from meshkit_chaos.campaign.result_loader import Results
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.dashboard.cache import CachedReader
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import serialize_evidence_access
+from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, EvidenceOpener, GateFiles
 from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher
-from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.gate.audit_log import GateLog
+from meshkit_chaos.errors import ChaosError, HistoryProblem
+from meshkit_chaos.gate.audit_log import GateLog, LogEntry
 from meshkit_chaos.gate.policy_and_override_reading import read_policy
 from meshkit_chaos.gate.release_check_workflow import Gate
 from meshkit_chaos.gate.stored_decisions import StoredDecisions
@@ -27,14 +31,54 @@ from meshkit_chaos.git import git_output
 from meshkit_chaos.history import announcement_files
 from meshkit_chaos.history.archive_extraction import open_stored_results
 from meshkit_chaos.history.index_version import index_version
-from meshkit_chaos.history.member_log_archives import read_logs
-from meshkit_chaos.history.pull_status import read_pull_status
+from meshkit_chaos.history.member_log_archives import LogManifest, read_logs
+from meshkit_chaos.history.partial_pull import read_pull_status
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.result_overview_queries import DatabaseOverview
 from meshkit_chaos.history.scenario_renames import RenamingReader
 from meshkit_chaos.history.timeline import is_same_commit
 from meshkit_chaos.input_files import OVERRIDES
+from meshkit_chaos.json_codec import convert
+from meshkit_chaos.notify.delivery_types import NotifyAction, Receipt
 from meshkit_chaos.notify.outbox import Outbox
+from meshkit_chaos.run_journal import events as ev
+
+# Makes reading run records safe for the server's threads.
+#
+# msgspec inspects a type the first time it is decoded, which is not thread-safe, so the types are inspected before any threads
+# start. Evidence is unpacked and evaluated by one thread at a time, which also limits memory use.
+
+_LOCK_TIMEOUT_S: Final = 30.0
+_DECODED_TYPES: Final[tuple[Any, ...]] = (ev.AnyEvent, Line, LogEntry, NotifyAction, Receipt, LogManifest)
+
+
+def preload_msgspec_types() -> None:
+    """Make msgspec inspect every type that pages decode. Call this before starting threads."""
+    for decoded_type in _DECODED_TYPES:
+        with contextlib.suppress(msgspec.ValidationError):  # fails, but the type is now cached
+            convert({}, decoded_type)
+
+
+def serialize_evidence_access(evidence: EvidenceOpener) -> EvidenceOpener:
+    """Wrap an evidence opener so that only one thread at a time has evidence open.
+
+    The wrapper raises HistoryProblem if it times out waiting for other threads.
+    """
+    lock = Lock()
+
+    @contextlib.contextmanager
+    def open_with_lock(invocation: str) -> Iterator[Results | None]:
+        """Open the evidence of an invocation while holding the lock. Raise HistoryProblem on timeout."""
+        if not lock.acquire(timeout=_LOCK_TIMEOUT_S):
+            raise HistoryProblem("the server is busy reading evidence for other requests", hint="try again shortly")
+        try:
+            with evidence(invocation) as results:
+                yield results
+        finally:
+            lock.release()
+
+    return open_with_lock
+
 
 MAX_CACHE_AGE_NS: Final = 300 * 10**9
 """Damage to a stored file changes no fingerprint, but closes the gate."""

@@ -12,7 +12,7 @@ from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from itertools import chain
 from typing import Final
 
-from meshkit_chaos.dashboard.binaries.page import render_binaries_page
+from meshkit_chaos.dashboard.binaries.size_chart import render_binaries_page
 from meshkit_chaos.dashboard.compare.page import render_compare_page
 from meshkit_chaos.dashboard.coverage.page import render_coverage_page
 from meshkit_chaos.dashboard.data_sources import DataSources
@@ -25,7 +25,7 @@ from meshkit_chaos.dashboard.notification_status.page import (
     render_deliveries_subpage,
 )
 from meshkit_chaos.dashboard.release_readiness.page import render_readiness_page
-from meshkit_chaos.dashboard.results_grid.page import render_all_grid_subpages, render_grid_page, render_grid_subpage
+from meshkit_chaos.dashboard.results_grid.results_table import render_all_grid_subpages, render_grid_page, render_grid_subpage
 from meshkit_chaos.dashboard.run.page import render_live_page, render_run_page, render_run_pages
 from meshkit_chaos.dashboard.scenario.page import render_older_results_page, render_scenario_page
 from meshkit_chaos.dashboard.search.page import render_search_index, render_search_page

@@ -17,9 +17,12 @@ from itertools import chain
 from pathlib import Path
 from typing import BinaryIO, Final
 
+from meshkit_chaos.dashboard.data_sources import DataSources
 from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES
+from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.logs import logger
 
 MARKER_FILE: Final = ".meshkit-chaos-dashboard"
 _MARKER_HEADER: Final = b"made by meshkit-chaos dashboard export"
@@ -148,3 +151,17 @@ def _remove_files(folder: Path, names: set[bytes]) -> None:
             if os.fsencode(file.relative_to(folder)) in names:
                 with _translate_write_errors(file):
                     file.unlink()
+
+
+_PAGES_PER_PROGRESS_MESSAGE = 500
+
+
+def export_with_badges(sources: DataSources, folder: Path, *, max_runs: int = DEFAULT_PAGES) -> int:
+    """Write the pages and the badges into ``folder``, and return the number of pages."""
+    badges = StatusFeeds(sources).render_all_badges()
+    return export_site(Site(sources), folder, progress=_log_progress, max_runs=max_runs, extra_files=badges)
+
+
+def _log_progress(count: int) -> None:
+    if count % _PAGES_PER_PROGRESS_MESSAGE == 0:
+        logger.info(f"{count} pages written")

@@ -46,8 +46,8 @@ from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
 from meshkit_chaos.gate.sources import Sources
-from meshkit_chaos.history.project_store_opener import open_history
 from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.input_files import SCENARIOS, load_scenarios_and_environment
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger

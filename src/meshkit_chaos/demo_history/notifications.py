@@ -19,7 +19,7 @@ from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.outbox import Outbox
 from meshkit_chaos.notify.outbox_claims import Wait

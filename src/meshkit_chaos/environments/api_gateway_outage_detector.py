@@ -10,8 +10,8 @@ from typing import Final
 from meshkit_chaos.environments.protocol import BehindGateway, Environment
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.pausable_request_timeout import MemberTimeout
+from meshkit_chaos.run_journal.completed_run_data import GATEWAY, PING_INTERVAL_NS
 from meshkit_chaos.run_journal.events import GatewaySlow, ProblemNoted
-from meshkit_chaos.run_journal.gateway_outage_finder import GATEWAY, PING_INTERVAL_NS
 from meshkit_chaos.slo import Duration
 
 _SLOW_S: Final = 0.15

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
-from meshkit_chaos.environments.saved_credentials import load_credentials
+from meshkit_chaos.environments.secret_resolution import load_credentials
 from meshkit_chaos.environments.state_directory import load_owned_state
 
 

@@ -1,4 +1,4 @@
-"""Run one HTTP, TCP or command check against one member.
+"""Run an HTTP, TCP or command check against members, and find the holders of a role with it.
 
 A failed check returns a result that describes what was received. Only bugs in this tool raise exceptions.
 """
@@ -12,13 +12,14 @@ import math
 import os
 import re
 import signal
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 import httpx2
 from msgspec import structs
 
 from meshkit_chaos.environments.command_allowlist import Allowlist
+from meshkit_chaos.environments.membership_api_client import RunCheck
 from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, NetworkLocation
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.environments.secret_resolution import Secrets
@@ -26,6 +27,7 @@ from meshkit_chaos.environments.template_substitution import map_check_strings, 
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.member_http_clients import READ_ONLY_REQUEST
 from meshkit_chaos.network.pausable_request_timeout import MemberTimeout, report_tool_failure
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 from meshkit_chaos.slo.json_path import ABSENT, dotted_key_hint, value_at
 from meshkit_chaos.slo.probe import ReadyCheck, may_be_load_balanced
@@ -320,3 +322,15 @@ def _output_pipe() -> Iterator[tuple[int, bytearray]]:
         loop.remove_reader(reading)
         os.close(reading)
         os.close(writing)
+
+
+async def role_holders(
+    role: str, description: EnvironmentDescription, *, check_member: RunCheck, timeout_of: Callable[[Check], Duration]
+) -> frozenset[str]:
+    """Return the members that pass the check of a role. Raises EnvironmentProblem if the role is unknown."""
+    check = description.roles.get(role)
+    if check is None:
+        raise EnvironmentProblem(f"environment {description.name} has no role {role!r}")
+    names = [member.name for member in description.members]
+    results = await asyncio.gather(*(check_member(name, check, timeout_of(check)) for name in names))
+    return frozenset(name for name, result in zip(names, results, strict=True) if result.ok)

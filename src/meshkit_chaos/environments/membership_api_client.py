@@ -1,4 +1,4 @@
-"""Read and change the member list that the system under test keeps, through any member that is up.
+"""The requests that change the system's member list, or drain a member before it stops.
 
 A rejected change is retried until it is accepted, and raises EnvironmentProblem on timeout. No state is kept: member ids are
 read from the list each time, so another process can continue after a crash.
@@ -8,18 +8,62 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Final
 
 import httpx2
 
+from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Membership
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MembershipCall, MembershipDescription
+from meshkit_chaos.scenario.environment_file_model import (
+    DrainSettings,
+    EnvironmentDescription,
+    MembershipCall,
+    MembershipDescription,
+)
+from meshkit_chaos.slo import Check, CheckResult, Duration
 from meshkit_chaos.slo.json_path import value_at
+
+# Drain a member before a graceful stop, so that it hands over its work while it still responds.
+#
+# Raises EnvironmentProblem if the member rejects the request or is not drained in time, because stopping it then would not test
+# a graceful stop.
+
+_POLL_INTERVAL_S: Final = 0.05
+_RESPONSE_TIMEOUT: Final = Duration(2 * 10**9)
+RunCheck = Callable[[str, Check, Duration], Awaitable[CheckResult]]
+
+
+async def drain(member: str, settings: DrainSettings | None, check_member: RunCheck, clock: Clock | None = None) -> None:
+    """Send a member the drain request and, if the settings have an ``until`` check, wait until it passes.
+
+    Returns at once if ``settings`` is None. Raises EnvironmentProblem if the request is rejected or draining times out.
+    """
+    if settings is None:
+        return
+    response = await check_member(member, settings.check, settings.within)
+    if not response.ok:
+        raise EnvironmentProblem(
+            f"member {member} rejected the request to drain: {response.detail}",
+            hint="check the `drain` settings in the environment file",
+        )
+    clock = clock or SystemClock()
+    deadline = clock.monotonic_ns() + settings.within.ns
+    while (
+        settings.until is not None
+        and not (result := await check_member(member, settings.until, min(settings.within, _RESPONSE_TIMEOUT))).ok
+    ):
+        if clock.monotonic_ns() >= deadline:
+            raise EnvironmentProblem(
+                f"member {member} was not drained within {settings.within}: {result.detail}",
+                hint="increase `drain.within` in the environment file",
+            )
+        await asyncio.sleep(_POLL_INTERVAL_S)
+
 
 _LIST_TIMEOUT_S: Final = 0.5
 _CHANGE_TIMEOUT_S: Final = 3.0

@@ -12,9 +12,9 @@ from typing import Final
 
 import platformdirs
 
-from meshkit_chaos.durable_files import make_folders
 from meshkit_chaos.environments.state_directory import OPEN_RUN, QUARANTINE, STATE
 from meshkit_chaos.errors import UsageError
+from meshkit_chaos.scratch import make_folders
 
 _ID: Final = re.compile(r"[a-z0-9][a-z0-9-]{0,63}")
 

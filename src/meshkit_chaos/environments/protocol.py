@@ -15,8 +15,8 @@ from meshkit_chaos.faults import LeverCall, MemberState, Shape, Start
 from meshkit_chaos.faults.member_action_types import Version
 from meshkit_chaos.plan import Capabilities, Placement, Plan
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
+from meshkit_chaos.scenario.metrics_server_settings import VersionSettings
 from meshkit_chaos.scenario.model import FaultStep
-from meshkit_chaos.scenario.upgrade_settings import VersionSettings
 from meshkit_chaos.slo import Check, CheckResult, Duration
 
 if TYPE_CHECKING:  # every run waits for its watchdog, which imports this

@@ -1,4 +1,4 @@
-"""Reads an environment's secrets where they are used, and adds them and its credentials to its redactor.
+"""Read an environment's secrets where they are used, and save a run's credentials with its state.
 
 ``Secrets`` fills the values into a member's environment, a command line or a request. Values too short to distinguish from
 ordinary text are rejected. No ``repr`` contains a value.
@@ -6,6 +6,7 @@ ordinary text are rejected. No ``repr`` contains a value.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 from collections.abc import Iterable, Mapping
@@ -20,8 +21,36 @@ from meshkit_chaos.redaction.encodings import MIN_SECRET_LENGTH
 from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SecretSource
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scratch import make_folders, write_durably
 from meshkit_chaos.secret_variables import read_secret_variable
 from meshkit_chaos.text_files import single_value
+
+# The credentials of a run, saved with the environment's private state for the watchdog and ``recover``.
+#
+# The record has only their masks, so a process that takes over could not otherwise redact them from the logs that it collects.
+
+_FILE: Final = "credentials"
+
+
+def save_credentials(folder: Path, redactor: Redactor) -> None:
+    """Save a redactor's credentials, but no declared secret, in an environment's state directory. Raises CannotRun."""
+    if not (credentials := redactor.credentials):
+        return
+    saved = ({value.encode(errors="surrogatepass"): name for value, name in credentials.items()}, sorted(redactor.public_names))
+    try:
+        make_folders(folder, mode=0o700)
+        write_durably(folder / _FILE, msgspec.json.encode(saved))
+    except OSError as error:
+        hint = "free some disk space, or choose a directory that you can write to: MESHKIT_CHAOS_STATE=/path"
+        raise CannotRun(f"cannot save the state of the environment in {folder}: {error.strerror}", hint=hint) from error
+
+
+def load_credentials(folder: Path, redactor: Redactor) -> None:
+    """Add the saved credentials to a redactor. A missing or damaged file must not prevent a rollback."""
+    with contextlib.suppress(OSError, ValueError, msgspec.MsgspecError):
+        credentials, names = msgspec.json.decode((folder / _FILE).read_bytes(), type=tuple[dict[bytes, str], list[str]])
+        redactor.add({value.decode(errors="surrogatepass"): name for value, name in credentials.items()}, public_names=names)
+
 
 _MAX_FILE_BYTES: Final = 64 * 1024
 _METRIC_NAME: Final = re.compile(r"[A-Za-z_:][\w:]*(?![^{]*\})")

@@ -18,11 +18,11 @@ from typing import Final, TypeVar
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.durable_files import make_folders, write_durably
 from meshkit_chaos.errors import CannotRun, EnvironmentBusy, EnvironmentProblem
 from meshkit_chaos.json_codec import decode, encode_pretty
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scratch import make_folders, write_durably
 
 STATE: Final = "environment.json"
 LEASE: Final = "lease"

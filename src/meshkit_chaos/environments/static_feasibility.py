@@ -10,8 +10,7 @@ from meshkit_chaos.environments.command_allowlist import scenario_commands
 from meshkit_chaos.plan import capabilities_of, find_plan_rejections
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
-from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
-from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.model import PlanRejection, Scenario
 
 
 def find_static_rejections(scenario: Scenario, environment: EnvironmentDescription) -> Iterator[PlanRejection]:

@@ -23,8 +23,7 @@ from typing import IO, Final
 
 from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION, NetworkLocation
-from meshkit_chaos.environments.process_lookup_by_marker import read_process_stat
-from meshkit_chaos.environments.syscalls import memfd_create
+from meshkit_chaos.environments.process_lookup_by_marker import memfd_create, read_process_stat
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.process_groups import killed_with_this_process
 from meshkit_chaos.slo import Duration

@@ -7,12 +7,11 @@ from collections.abc import Mapping
 
 from msgspec import structs
 
-from meshkit_chaos.environments.shared_template_variables import environment_values
-from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.template_substitution import environment_values, render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import Version
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.upgrade_settings import UNCHANGED, VersionSettings
+from meshkit_chaos.scenario.metrics_server_settings import UNCHANGED, VersionSettings
 
 
 def settings_of(description: EnvironmentDescription, version: Version) -> VersionSettings:

@@ -17,7 +17,6 @@ from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments.fingerprints import BUILD_DIFFERENCES, SETTING_DIFFERENCE
 from meshkit_chaos.environments.kinds.driver import load_driver
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
-from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.environments.state_directory import (
     STATE,
     OpenRun,
@@ -28,6 +27,7 @@ from meshkit_chaos.environments.state_directory import (
     load_quarantine,
     save_open_run,
 )
+from meshkit_chaos.environments.template_substitution import with_variables
 from meshkit_chaos.errors import (
     CannotRun,
     ChaosError,
@@ -37,9 +37,8 @@ from meshkit_chaos.errors import (
     JournalDamaged,
     UsageError,
 )
-from meshkit_chaos.execution.busy_retry import retry_while_busy
 from meshkit_chaos.execution.environment_ids import choose_environment_id, find_namesakes, identify_system, registered_system
-from meshkit_chaos.execution.environment_lease_holder import hold_lease
+from meshkit_chaos.execution.environment_lease_holder import hold_lease, retry_while_busy
 from meshkit_chaos.execution.persistent_environment_runs import attach_environment
 from meshkit_chaos.execution.recorded_credentials import restore_environment
 from meshkit_chaos.execution.run_request import Locking

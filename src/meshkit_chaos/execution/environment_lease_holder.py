@@ -1,4 +1,4 @@
-"""Acquire the lease of a shared environment before a run, renew it, and abort the run if the lease is lost.
+"""Waits for an environment that is in use, holds its lease, and aborts the run if the lease is lost.
 
 One thread renews the lease. A second thread watches the clock, because an unreachable database may never respond. A lease is
 lost if it expires, if another holder takes it, or if the database does not respond before it expires. The current run is then
@@ -15,15 +15,35 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
-from typing import Final
+from typing import Final, TypeVar
 
 from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.errors import EnvironmentBusy, EnvironmentDirty, HistoryProblem
 from meshkit_chaos.history.environment_leases import DIRTY_PREFIX, RUN_PREFIX, Lease, Leases
 from meshkit_chaos.history.project_identity_and_namespaces import NO_PROJECT
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.slo import Duration
+
+T = TypeVar("T")
+
+
+def retry_while_busy(operation: Callable[[], T], wait: Duration, *, interval_s: float = 0.2) -> T:
+    """Return the result of ``operation``, retrying on EnvironmentBusy. The error is raised once ``wait`` has passed."""
+    clock = SystemClock()
+    deadline = clock.monotonic_ns() + wait.ns
+    warned = False
+    while True:
+        try:
+            return operation()
+        except EnvironmentBusy as error:
+            if clock.monotonic_ns() >= deadline:
+                raise
+            if not warned:
+                logger.warning(f"{error.message}; waiting for up to {wait}")
+            warned = True
+            time.sleep(interval_s)
+
 
 LEASE_DURATION: Final = Duration.parse("2m")
 RENEWALS_PER_DURATION: Final = 6

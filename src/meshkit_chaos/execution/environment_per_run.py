@@ -33,9 +33,8 @@ from meshkit_chaos.environments.kinds.driver import (
 from meshkit_chaos.environments.member_log_collection import LOGS
 from meshkit_chaos.environments.persistent_registry import remove_run_state, run_state_folder
 from meshkit_chaos.environments.protocol import Environment, asked_from
-from meshkit_chaos.environments.saved_credentials import save_credentials
-from meshkit_chaos.environments.secret_resolution import Secrets, build_redactor, learn_scenarios
-from meshkit_chaos.environments.shared_template_variables import platform_name, with_variables
+from meshkit_chaos.environments.secret_resolution import Secrets, build_redactor, learn_scenarios, save_credentials
+from meshkit_chaos.environments.template_substitution import platform_name, with_variables
 from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.errors import CannotRun

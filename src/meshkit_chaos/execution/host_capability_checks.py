@@ -15,14 +15,14 @@ from meshkit_chaos.environments.kinds.process.member_impairments import conditio
 from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import user_switch_unavailable_reason
 from meshkit_chaos.environments.persistent_registry import list_environment_ids, state_root
+from meshkit_chaos.environments.process_lookup_by_marker import pidfd_open
 from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import is_held, load_open_run, load_owned_state, load_quarantine
-from meshkit_chaos.environments.syscalls import pidfd_open
 from meshkit_chaos.errors import CannotRun, ChaosError
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
 from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.metric_collection.host_member_capacity_estimate import detect_capacity
-from meshkit_chaos.network.host_support import require_network_support
+from meshkit_chaos.network.namespace_control_client import require_network_support
 from meshkit_chaos.scenario.environment_file_model import NetworkSettings
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 

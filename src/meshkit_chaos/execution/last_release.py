@@ -19,11 +19,10 @@ from meshkit_chaos.commit_builds.git_repository import SourceRepository
 from meshkit_chaos.commit_builds.unvaried_changes import find_unvaried_changes, has_other_output, read_files_of_commit
 from meshkit_chaos.commit_builds.worktrees import open_worktrees
 from meshkit_chaos.environments.kinds.driver import load_driver
-from meshkit_chaos.environments.shared_template_variables import environment_values
-from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.template_substitution import environment_values, render
 from meshkit_chaos.environments.version_overrides import at_version, settings_of
 from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
-from meshkit_chaos.execution.busy_retry import retry_while_busy
+from meshkit_chaos.execution.environment_lease_holder import retry_while_busy
 from meshkit_chaos.git import git_output
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.binary_requirement_verification import digest_of
@@ -32,7 +31,7 @@ from meshkit_chaos.project.release_tags import describe_other_candidates, list_r
 from meshkit_chaos.project.settings import PROJECT_FILE
 from meshkit_chaos.scenario.binary_references import binaries_used_by
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.upgrade_settings import UpgradeSettings
+from meshkit_chaos.scenario.metrics_server_settings import UpgradeSettings
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.tested_files.declarations import hash_settings, matches
 from meshkit_chaos.tested_files.lists import FileList, differing_paths

@@ -11,11 +11,9 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments.command_allowlist import CommandUse, reject_commands
 from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.shared_template_variables import merged_vars
-from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.template_substitution import merged_vars, render
 from meshkit_chaos.errors import BUILD_FAILED, CannotRun, UsageError
 from meshkit_chaos.exit_status import note_stop_signal
 from meshkit_chaos.git import git_output
@@ -23,11 +21,12 @@ from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
 from meshkit_chaos.native_binaries.build import BuildContext, build
-from meshkit_chaos.native_binaries.build_report import BuildReport, read_report
+from meshkit_chaos.native_binaries.build_differences import BuildReport, read_report
 from meshkit_chaos.redaction.settings import unmask
 from meshkit_chaos.scenario.binary_references import programs_in_binary
 from meshkit_chaos.scenario.environment_file_model import BinaryDescription, EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
+from meshkit_chaos.scratch import write_durably
 
 BUILD_RESULT_FILE: Final = "native-build.json"
 _MAX_RESULT_BYTES: Final = 16 * 1024 * 1024

@@ -25,15 +25,15 @@ from meshkit_chaos.environments.persistent_registry import environment_folder, l
 from meshkit_chaos.environments.protocol import MustBeClaimed
 from meshkit_chaos.environments.state_directory import EnvironmentState, OpenRun, Quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentBusy, EnvironmentDirty, JournalDamaged, JournalUnwritable
-from meshkit_chaos.execution.busy_retry import retry_while_busy
-from meshkit_chaos.execution.deployment_origin import update_origin
 from meshkit_chaos.execution.environment_ids import (
     choose_environment_id,
     have_common_members,
     identify_system,
     lock_registry,
     registered_system,
+    update_origin,
 )
+from meshkit_chaos.execution.environment_lease_holder import retry_while_busy
 from meshkit_chaos.execution.environment_per_run import (
     RunObservers,
     ScheduledRun,
@@ -44,9 +44,8 @@ from meshkit_chaos.execution.environment_per_run import (
 from meshkit_chaos.logs import logger
 from meshkit_chaos.network.member_http_clients import require_usable_certificates
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.plan.data_destruction import reject_data_destruction
 from meshkit_chaos.plan.upgrade_steps import require_upgrade_permission
-from meshkit_chaos.plan.write_permission import find_writers
+from meshkit_chaos.plan.write_permission import find_writers, reject_data_destruction
 from meshkit_chaos.run.rollback_after_crash import (
     describe_leftovers,
     is_cleaned_up,

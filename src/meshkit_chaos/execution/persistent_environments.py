@@ -17,7 +17,7 @@ from meshkit_chaos.environments.persistent_registry import environment_folder, l
 from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import hold_lease, load_open_run, load_quarantine
 from meshkit_chaos.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
-from meshkit_chaos.execution.deployment_origin import save_origin
+from meshkit_chaos.execution.environment_ids import save_origin
 from meshkit_chaos.execution.environment_per_run import grant_commands
 from meshkit_chaos.execution.native_builds import pin_built_binaries
 from meshkit_chaos.execution.persistent_environment_status import locate_members

@@ -11,7 +11,6 @@ from pathlib import Path
 
 from meshkit_chaos.campaign.invocation_event_log import VERDICT
 from meshkit_chaos.campaign.result_loader import Results, read_results, require_fault_plugins, write_verdict
-from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.environments.member_log_collection import LOGS
 from meshkit_chaos.exit_status import defer_internal_error
 from meshkit_chaos.logs import logger
@@ -22,6 +21,7 @@ from meshkit_chaos.report.junit import junit_xml
 from meshkit_chaos.report.markdown_summary import render_summary
 from meshkit_chaos.report.report_data import InvocationReport, RunReport, build_run_report, run_durations
 from meshkit_chaos.report.verdict_json import encode_verdict
+from meshkit_chaos.scratch import write_derived
 
 
 def build_report_renderers(results: Results, *, recover_command: str) -> dict[str, Callable[[], bytes]]:

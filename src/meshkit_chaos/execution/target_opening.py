@@ -8,17 +8,17 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
-from meshkit_chaos.environments.shared_template_variables import merged_vars
+from meshkit_chaos.environments.template_substitution import merged_vars
 from meshkit_chaos.errors import CannotRun, DocumentError, UsageError
 from meshkit_chaos.execution.environment_lease_holder import HeldLease, hold_lease
 from meshkit_chaos.execution.environment_per_run import DeployedRunTarget, RunObservers, RunTarget, SimulatedRunTarget
 from meshkit_chaos.execution.native_builds import pin_built_binaries, validate_built_option
 from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget, attach_environment
 from meshkit_chaos.execution.run_request import Locking, Permissions, TargetOptions
-from meshkit_chaos.history.project_store_opener import HISTORY_VARIABLE
+from meshkit_chaos.history.storage_url_opener import HISTORY_VARIABLE
 from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
 from meshkit_chaos.logs import logger
-from meshkit_chaos.plan.cordon_permission import require_cordon_permission
+from meshkit_chaos.plan.write_permission import require_cordon_permission
 from meshkit_chaos.run.watchdog_heartbeat_client import FollowUpCommand
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual

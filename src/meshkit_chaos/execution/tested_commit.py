@@ -21,8 +21,7 @@ from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_vi
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.tested_files.checkout import Checkout
 from meshkit_chaos.tested_files.declarations import matches, source_paths
-from meshkit_chaos.tested_files.lists import FileList, TestedFiles, Unconfirmed, differing_paths
-from meshkit_chaos.tested_files.mismatch import describe_mismatch
+from meshkit_chaos.tested_files.lists import FileList, TestedFiles, Unconfirmed, describe_mismatch, differing_paths
 from meshkit_chaos.tested_files.recording import FilesOfCommit
 
 EditFinder = Callable[[], tuple[str, ...]]

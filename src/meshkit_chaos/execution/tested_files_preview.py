@@ -1,4 +1,4 @@
-"""The lists of the system and the test that ``plan`` shows, for the checked-out commit with its uncommitted changes."""
+"""The scenarios, the environment and the tested files, for commands that plan but do not run."""
 
 from __future__ import annotations
 
@@ -6,12 +6,31 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.state_directory import load_state
+from meshkit_chaos.input_files import load_scenarios_and_environment, load_scenarios_for
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.model import Scenario, ScenarioFile, ScenarioFilter
 from meshkit_chaos.tested_files.checkout import Checkout
 from meshkit_chaos.tested_files.lists import INPUTS, FileList
 from meshkit_chaos.tested_files.recording import FilesOfCommit
+
+
+def load_for_plan(
+    file: Path, environment: str | None, is_selected: ScenarioFilter
+) -> tuple[ScenarioFile, EnvironmentDescription]:
+    """Load a scenario file and its environment description, for a command that plans runs without executing them.
+
+    ``environment`` is a file or the id of a running environment.
+    """
+    if environment is not None and not Path(environment).exists() and environment in list_environment_ids():
+        state = load_state(environment_folder(environment))
+        if state is not None:
+            return load_scenarios_for(file, state.description, is_selected), state.description
+    scenarios, description, _ = load_scenarios_and_environment(file, Path(environment) if environment else None, is_selected)
+    return scenarios, description
+
 
 _MAX_NAMES: Final = 12
 

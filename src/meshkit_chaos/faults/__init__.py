@@ -43,11 +43,11 @@ from meshkit_chaos.faults.member_impairment_types import (
     Reading,
     condition_name,
 )
-from meshkit_chaos.faults.parameter_spelling_hints import meant
 from meshkit_chaos.faults.parameters import (
     Parameter,
     ParameterType,
     ParameterValue,
+    meant,
     names_in,
     parse_rate,
     parse_size,

@@ -11,8 +11,7 @@ from meshkit_chaos.faults.inject_revert_factories import (
     make_condition_revert,
 )
 from meshkit_chaos.faults.kind_definition_type import Aim, Fault
-from meshkit_chaos.faults.measurement_names import Figure
-from meshkit_chaos.faults.member_impairment_types import CertificateVariant, OtherCertificate, Reading
+from meshkit_chaos.faults.member_impairment_types import CertificateVariant, Figure, OtherCertificate, Reading
 from meshkit_chaos.faults.parameters import Parameter
 from meshkit_chaos.slo import Duration
 

@@ -6,8 +6,7 @@ from typing import Final
 
 from meshkit_chaos.faults.inject_revert_factories import make_condition_effect, make_condition_inject, make_condition_revert
 from meshkit_chaos.faults.kind_definition_type import Aim, Fault
-from meshkit_chaos.faults.measurement_names import Figure
-from meshkit_chaos.faults.member_impairment_types import MovedClock, Reading
+from meshkit_chaos.faults.member_impairment_types import Figure, MovedClock, Reading
 from meshkit_chaos.faults.parameters import Parameter
 
 _OFFSET_TOLERANCE_S: Final = 0.05

@@ -6,9 +6,8 @@ from typing import Final
 
 from meshkit_chaos.faults.inject_revert_factories import make_condition_effect, make_condition_inject
 from meshkit_chaos.faults.kind_definition_type import Aim, Fault
-from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.faults.member_action_types import LeverCall, Lift
-from meshkit_chaos.faults.member_impairment_types import NamedLever, Reading
+from meshkit_chaos.faults.member_impairment_types import Figure, NamedLever, Reading
 from meshkit_chaos.faults.parameters import Parameter
 
 _PARAMETERS: Final = (

@@ -16,9 +16,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from meshkit_chaos.faults.kind_definition_type import Aim, Fault, States
-from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.faults.member_action_types import Impose, Shape
-from meshkit_chaos.faults.member_impairment_types import Condition, may_be_stricter
+from meshkit_chaos.faults.member_impairment_types import Condition, Figure, may_be_stricter
 
 _MIN_STRICTEST_NS: Final = 10**9
 """A limit that was the strictest for this long must itself be reached. Otherwise, reaching a stricter limit counts."""

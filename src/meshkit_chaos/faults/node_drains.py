@@ -6,8 +6,7 @@ from typing import Final
 
 from meshkit_chaos.faults.inject_revert_factories import make_condition_inject, make_condition_revert
 from meshkit_chaos.faults.kind_definition_type import Aim, Fault, States
-from meshkit_chaos.faults.measurement_names import Figure
-from meshkit_chaos.faults.member_impairment_types import DrainScope, NodeDrain
+from meshkit_chaos.faults.member_impairment_types import DrainScope, Figure, NodeDrain
 
 
 def _check_evicted(aim: Aim, member: str, _before: States, after: States) -> str | None:

@@ -1,4 +1,4 @@
-"""Wrappers around a plug-in fault's functions, which turn their bugs into messages that name the plug-in."""
+"""Checks that a fault's actions affect only its targets, and wrappers that turn a plug-in fault's bugs into messages."""
 
 from __future__ import annotations
 
@@ -16,11 +16,37 @@ from meshkit_chaos.faults.member_action_types import (
     Lift,
     Pause,
     Resume,
+    Shape,
     Stop,
     Unshape,
     find_lasting_call,
+    lever_name,
 )
-from meshkit_chaos.faults.target_safety_check import require_calls_on_targets, require_complete_revert
+
+
+def require_calls_on_targets(fault: Fault, aim: Aim, calls: tuple[LeverCall, ...]) -> None:
+    """Raise EnvironmentProblem if a fault's ``calls`` use an undeclared action, or affect a member that is no target.
+
+    ``aim`` holds the injection's targets. The exception is a network fault, which may also affect what other members send to a
+    target.
+    """
+    for call in calls:
+        if lever_name(call) not in fault.pulls:
+            raise EnvironmentProblem(f"the fault {fault.kind} runs the action {lever_name(call)}, which it does not declare")
+        towards_targets = isinstance(call, Shape) and set(call.towards) <= set(aim.targets)
+        if call.member not in aim.targets and not towards_targets:
+            raise EnvironmentProblem(
+                f"the fault {fault.kind} would run {lever_name(call)} on {call.member}, which is not one of its targets"
+            )
+
+
+def require_complete_revert(fault: Fault, calls: tuple[LeverCall, ...], undo: tuple[LeverCall, ...]) -> None:
+    """Raise EnvironmentProblem if a fault's revert (``undo``) uses an undeclared action, or misses a member of ``calls``."""
+    if undeclared := ", ".join(sorted({lever_name(call) for call in undo} - set(fault.undone_by))):
+        raise EnvironmentProblem(f"a revert must run only the actions that it declares: {undeclared} is not declared")
+    if untouched := ", ".join(sorted({call.member for call in calls} - {call.member for call in undo})):
+        raise EnvironmentProblem(f"a revert must undo everything that the injection changes, but it misses {untouched}")
+
 
 PLUGIN_BUG: Final = "has a bug"
 """The words by which a message about a broken plug-in is recognised."""

@@ -6,12 +6,12 @@ from typing import Final
 
 from meshkit_chaos.faults.inject_revert_factories import make_condition_effect, make_condition_inject, make_condition_revert
 from meshkit_chaos.faults.kind_definition_type import Aim, Fault
-from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.faults.member_impairment_types import (
     NOT_MEASURED,
     CpuLimit,
     DescriptorLimit,
     DiskFill,
+    Figure,
     IoLimit,
     MemoryLimit,
     Reading,

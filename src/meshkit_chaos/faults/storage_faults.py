@@ -8,9 +8,16 @@ from typing import Final, cast, get_args
 
 from meshkit_chaos.faults.inject_revert_factories import ReadingCheck, make_condition_effect, make_condition_revert
 from meshkit_chaos.faults.kind_definition_type import Aim, Calls, Effect, Fault, States
-from meshkit_chaos.faults.measurement_names import Figure
 from meshkit_chaos.faults.member_action_types import Impose, Kill, LeverCall
-from meshkit_chaos.faults.member_impairment_types import Condition, ConditionName, Damage, FileDamage, PowerLoss, Reading
+from meshkit_chaos.faults.member_impairment_types import (
+    Condition,
+    ConditionName,
+    Damage,
+    Figure,
+    FileDamage,
+    PowerLoss,
+    Reading,
+)
 from meshkit_chaos.faults.parameters import Parameter
 from meshkit_chaos.faults.process_faults import KILL
 

@@ -17,7 +17,7 @@ from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
 from meshkit_chaos.gate.scenario_definition_types import Place
 from meshkit_chaos.history.announcement_files import FOLDER, announced_commit_key, announcement_name, verify_announcement_file
 from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.evidence_file_classification import commit_key
+from meshkit_chaos.history.evidence_archives import commit_key
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.outage_retry import HistoryAway
 from meshkit_chaos.json_codec import decode, encode

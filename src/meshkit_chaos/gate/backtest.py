@@ -1,8 +1,9 @@
-"""Backtesting of a policy: its decision after each past pipeline, from the results known at the time."""
+"""Replays the gate over past builds, with the history as it was at each of them."""
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable
+from typing import Final
 
 from msgspec import Struct, structs
 
@@ -17,6 +18,7 @@ from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, Resu
 from meshkit_chaos.history.in_memory import HistoryAsOf
 from meshkit_chaos.history.result_grouping_by_cluster import build_labels, cluster_of, is_same_fanout
 from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
 
 
@@ -123,3 +125,27 @@ def _deployed_digests(reader: HistoryReader, invocation: PastInvocation) -> dict
         if result.invocation == invocation.invocation
         and (digests := {digest for run in result.runs for digest in run.binaries.values()})
     }
+
+
+MINIMUM_WINDOW: Final = Duration.parse("11d")
+"""Longer than the ten nights of rule 6."""
+_MAXIMUM: Final = Duration.parse("365d")
+"""Options accept no duration of more than a year."""
+_DAY: Final = Duration.parse("1d")
+
+
+def pass_window(policy: Policy) -> Duration | None:
+    """Return the value of ``history pull --passes-since`` for a policy, or None if the policy needs the whole history.
+
+    A comparison with earlier releases needs the whole history, because a baseline can have any age.
+    """
+    if any(requirement.regression for requirement in policy.requirements):
+        return None
+    periods = [
+        *(requirement.fresh.ns for requirement in policy.requirements),
+        *(requirement.failures.nights * _DAY.ns for requirement in policy.requirements if requirement.failures),
+        *(period.ns for period in policy.exercised_within.values()),
+        policy.nightly.grace.ns if policy.nightly else 0,
+    ]
+    window = max(MINIMUM_WINDOW.ns, max(periods) + _DAY.ns)  # the extra day allows for clocks that differ
+    return Duration(window) if window <= _MAXIMUM.ns else None

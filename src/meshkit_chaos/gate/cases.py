@@ -1,4 +1,4 @@
-"""Gathers one case for each scenario that a requirement selects: its classified results, and where it must pass."""
+"""One case for each required scenario, with its classified results and where it must pass, and the outcome of deciding it."""
 
 from __future__ import annotations
 
@@ -9,6 +9,8 @@ from typing import Final
 
 from meshkit_chaos.gate.announcements import Announcement
 from meshkit_chaos.gate.classification import Classified, Classifier
+from meshkit_chaos.gate.decision_data_model import Comparison, ItemCode
+from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.policy_data_model import Requirement
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, Place
 from meshkit_chaos.gate.scenario_selection import explicit_scenarios, select_scenarios
@@ -18,6 +20,7 @@ from meshkit_chaos.history.data_model import PastScenario, ResultQuery
 from meshkit_chaos.history.partial_pull import STREAK_LENGTH
 from meshkit_chaos.history.result_grouping_by_cluster import restrict_to_cluster
 from meshkit_chaos.input_files import SCENARIOS
+from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 
 _TRAIL_LENGTH: Final = STREAK_LENGTH
@@ -212,3 +215,38 @@ def _list_places(classifier: Classifier, defined: DefinedScenario | None) -> lis
         return is_real and any(requirement.accepts_class(one.class_name) for one in known)
 
     return [one for one in listed if is_accepted(one)]
+
+
+@dataclass(frozen=True)
+class Rerun:
+    """Runs that the build needs in one slot. ``window`` and ``offset`` are the injection's, in ns."""
+
+    slot: Slot
+    runs: int = 1
+    window: int = 0
+    offset: int | None = None
+    first_offset: int | None = None
+    """The offset at which an earlier build failed, with which a series should begin."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Outcome:
+    """A code with its explanation, the ``rule`` that closes the gate, and what is missing."""
+
+    code: ItemCode
+    sentence: str
+    rule: int = 0
+    verdict: VerdictName | None = None
+    about: Classified | None = None
+    """The result that the sentence describes."""
+    reruns: tuple[Rerun, ...] = ()
+    acceptable: tuple[str, ...] = ()
+    """The objectives whose results an override could accept."""
+    failing_nights: int = 0
+    """If this is set, such an override must accept that many nights."""
+    remedy: str = ""
+    """The next step, if it is neither a run nor an override."""
+    commands: tuple[str, ...] = ()
+    overrides: tuple[Override, ...] = ()
+    comparisons: tuple[Comparison, ...] = ()
+    notes: tuple[str, ...] = ()

@@ -36,7 +36,7 @@ from meshkit_chaos.project.release_tags import read_trees, releases_in_history
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.tested_files.mismatch import describe_mismatch
+from meshkit_chaos.tested_files.lists import describe_mismatch
 from meshkit_chaos.text_formatting import format_duration, format_list
 
 Standing = Literal["counts", "weaker", "unproven", "set-aside", "carried", "other-class", "other-build"]

@@ -1,4 +1,4 @@
-"""Git lookups for the commit that a user names. A name that can move never identifies a build."""
+"""Resolves commit names and ancestry with git, and reads a file at a ref."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 
-from msgspec import structs
+from msgspec import Struct, structs
 
+from meshkit_chaos.errors import UsageError
 from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.git import git_output
+from meshkit_chaos.git import git_output, read_committed_file, run_git, safe_directory_hint
 from meshkit_chaos.history.timeline import MIN_HASH_LENGTH
 
 _HASH = re.compile(rf"[0-9a-fA-F]{{{MIN_HASH_LENGTH},}}")
@@ -122,3 +123,26 @@ def differs_only_in(file: Path, commit: str, other: str) -> bool:
         return False
     changed = git_output(file.parent, "diff", "--name-only", "--no-renames", first, second).splitlines()
     return changed == [git_output(file.parent, "rev-parse", "--show-prefix") + file.name]
+
+
+class FileAtRef(Struct, frozen=True):
+    """A file's content at a commit. ``data`` is None if the commit has no such file."""
+
+    commit: str
+    data: bytes | None
+
+
+def read_file_at_ref(ref: str, path: Path, *, option: str) -> FileAtRef:
+    """Read a file at a ref of the git repository that contains it.
+
+    ``option`` is the command-line option to name in errors. Raises UsageError if the repository or ref does not exist.
+    """
+    folder = path.parent
+    resolved = run_git(folder, "rev-parse", "--verify", "--quiet", "--end-of-options", f"{ref}^{{commit}}")
+    if resolved.returncode != 0:
+        stderr = resolved.stderr.decode("utf-8", "replace").strip()
+        why = stderr.partition("\n")[0]
+        hint = safe_directory_hint(stderr) or "fetch it first, because a shallow checkout contains only one commit"
+        raise UsageError(f"{option} {ref!r} is not a commit in this repository{f': {why}' if why else ''}", hint=hint)
+    commit = resolved.stdout.decode("ascii").strip()
+    return FileAtRef(commit, read_committed_file(folder, commit, f"./{path.name}"))

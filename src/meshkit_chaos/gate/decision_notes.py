@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.gate.cases import Case
+from meshkit_chaos.gate.cases import Case, Outcome
 from meshkit_chaos.gate.decision_data_model import PASSING_CODES, Item
-from meshkit_chaos.gate.outcome import Outcome
 from meshkit_chaos.gate.scenario_selection import is_simulated_result
 from meshkit_chaos.gate.sources import Sources
 from meshkit_chaos.text_formatting import format_count, format_list, format_share

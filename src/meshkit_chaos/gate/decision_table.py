@@ -17,11 +17,10 @@ from typing import Final
 
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.errors import BUILD_FAILED
-from meshkit_chaos.gate.cases import Case, Slot
+from meshkit_chaos.gate.cases import Case, Outcome, Rerun, Slot
 from meshkit_chaos.gate.classification import Classified
 from meshkit_chaos.gate.decision_data_model import ItemCode
 from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
-from meshkit_chaos.gate.outcome import Outcome, Rerun
 from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES, RecentFailures
 from meshkit_chaos.gate.regression_check import check_regression
 from meshkit_chaos.gate.release_comparison import find_objective

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.gate.advice import advise
-from meshkit_chaos.gate.cases import Case, gather_cases
+from meshkit_chaos.gate.cases import Case, Outcome, gather_cases
 from meshkit_chaos.gate.decision_data_model import (
     BLOCKED,
     FAILURE_CODES,
@@ -26,7 +26,6 @@ from meshkit_chaos.gate.decision_data_model import (
 )
 from meshkit_chaos.gate.decision_notes import note_case, note_decision
 from meshkit_chaos.gate.decision_table import decide_case
-from meshkit_chaos.gate.outcome import Outcome
 from meshkit_chaos.gate.override_data_model import Overrides, SignatureCheck
 from meshkit_chaos.gate.override_renewals import count_renewals_across_renames
 from meshkit_chaos.gate.override_validation import check_override

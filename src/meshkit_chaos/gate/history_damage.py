@@ -11,15 +11,20 @@ from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.decision_data_model import Decision
 from meshkit_chaos.gate.evaluation_entry_point import close_decision
 from meshkit_chaos.gate.sources import Sources
-from meshkit_chaos.history.evidence_file_classification import commit_key
+from meshkit_chaos.history.evidence_archives import commit_key
 from meshkit_chaos.history.file_store import Store, read_files
 from meshkit_chaos.history.gate_decision_file_names import decision_names, used_override
 from meshkit_chaos.history.index_reader import IndexReader
 from meshkit_chaos.history.invocation_records import PASSED
 from meshkit_chaos.history.outage_retry import HistoryAway
-from meshkit_chaos.history.pull_status import UNKNOWN_RESULT, read_pull_status
-from meshkit_chaos.history.stored_files import StoredFiles, find_damage, find_unsound_bundles
-from meshkit_chaos.history.unindexed_files import unindexed_bundles, unindexed_marks
+from meshkit_chaos.history.partial_pull import UNKNOWN_RESULT, read_pull_status
+from meshkit_chaos.history.stored_files import (
+    StoredFiles,
+    find_damage,
+    find_unsound_bundles,
+    unindexed_bundles,
+    unindexed_marks,
+)
 
 MAX_UNINDEXED_BUNDLES: Final = 500
 """The most unindexed bundles that are read. This is more than concurrent writers can have in progress."""

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.gate.override_data_model import Override, Overrides
-from meshkit_chaos.history.current_project import detect_project
+from meshkit_chaos.history.project_identity_and_namespaces import detect_project
 from meshkit_chaos.input_files import build_document_error, read_document
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger

@@ -219,7 +219,7 @@ def _read_file_at(file: Path, ref: str | None, *, option: str) -> tuple[bytes | 
     """
     if ref is None:
         return read_document(file), ""
-    from meshkit_chaos.gate.git_access import read_file_at_ref  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.commit_name_resolution import read_file_at_ref  # noqa: PLC0415  # starts git
 
     found = read_file_at_ref(ref, file, option=option)
     return found.data, found.commit

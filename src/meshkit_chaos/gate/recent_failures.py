@@ -10,9 +10,8 @@ from functools import cached_property
 from typing import Final
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.gate.cases import Case, Slot
+from meshkit_chaos.gate.cases import Case, Outcome, Rerun, Slot
 from meshkit_chaos.gate.classification import Classified
-from meshkit_chaos.gate.outcome import Outcome, Rerun
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.policy_data_model import FailureLimit
 from meshkit_chaos.gate.required_limits import is_accepted, is_within

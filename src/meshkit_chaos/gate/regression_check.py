@@ -10,11 +10,10 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.gate.cases import Case, Slot
+from meshkit_chaos.gate.cases import Case, Outcome, Rerun, Slot
 from meshkit_chaos.gate.decision_data_model import Comparison
 from meshkit_chaos.gate.grouped_baseline_comparison import ComparedBuild, ComparedObjective, compare_objective
 from meshkit_chaos.gate.known_failures import without_known_failures
-from meshkit_chaos.gate.outcome import Outcome, Rerun
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.gate.override_validation import covers_passing_times
 from meshkit_chaos.gate.policy_data_model import Regression

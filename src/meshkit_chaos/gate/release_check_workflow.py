@@ -1,4 +1,4 @@
-"""Check a release: read the policy, overrides, git and history, then decide and log the decision."""
+"""Checks a release: reads the policy, the overrides, git and the history, decides, and records the decision."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.campaign.ci_run_url import ci_run_url
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
+from meshkit_chaos.errors import CannotRun, ChaosError, HistoryProblem, UsageError
+from meshkit_chaos.gate.advice import with_releasable_commit
 from meshkit_chaos.gate.audit_log import GateLog, VerifiedLog, verify_log
+from meshkit_chaos.gate.backtest import pass_window
 from meshkit_chaos.gate.candidate_build_matching import Subject
 from meshkit_chaos.gate.commit_name_resolution import full_hash
 from meshkit_chaos.gate.decision_data_model import Decision
@@ -23,24 +25,98 @@ from meshkit_chaos.gate.override_renewals import snapshots_from_log
 from meshkit_chaos.gate.override_signatures import check_signatures
 from meshkit_chaos.gate.policy_and_override_reading import read_overrides_at, with_review_status
 from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.releasable_commit_advice import with_releasable_commit
-from meshkit_chaos.gate.repository_rename_detection import reject_renamed_repository
-from meshkit_chaos.gate.shared_history import pull_shared_history
 from meshkit_chaos.gate.sources import open_sources
 from meshkit_chaos.gate.stored_decisions import store_decision, stored_overrides
-from meshkit_chaos.gate.tested_digests import TESTED, last_tested_digests
-from meshkit_chaos.git import cached_git_queries
-from meshkit_chaos.history.current_project import detect_project
-from meshkit_chaos.history.data_model import HistoryReader
+from meshkit_chaos.git import cached_git_queries, git_output
+from meshkit_chaos.history.data_model import HistoryReader, PastScenario, ResultQuery
 from meshkit_chaos.history.file_store import Store
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.partial_pull import PartialPull
+from meshkit_chaos.history.project_identity_and_namespaces import NO_PROJECT, PROJECT_VARIABLE, active_entries, detect_project
+from meshkit_chaos.history.remote_pull import open_project_area, pull
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.input_files import OVERRIDES
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.logs import logger
 from meshkit_chaos.native_binaries.directory_content import combine_digests, hash_content, list_build
+from meshkit_chaos.project.settings import DEFAULT_REMOTE, ProjectSettings, is_remote
+from meshkit_chaos.redaction.credentials import without_password
 
 if TYPE_CHECKING:
     from meshkit_chaos.history.result_import_and_storage import History
+
+
+_RECENT_INVOCATIONS: Final = 50
+"""How many of another project's newest invocations have their commits looked up in this repository."""
+
+
+def reject_renamed_repository(location: str, *, artifacts: str | None) -> None:
+    """Raise HistoryProblem if an earlier project tested this repository's commits and neither project has a name."""
+    from meshkit_chaos.gate.commit_name_resolution import full_hash  # noqa: PLC0415  # starts git
+    from meshkit_chaos.history.project_registry import projects_in_index  # noqa: PLC0415  # start-up time
+
+    if (project := detect_project()).name or not project.repository:
+        return
+    with open_history(location, artifacts=artifacts, project=NO_PROJECT) as main, main.database.reading() as connection:
+        entries = active_entries(projects_in_index(connection))
+    named = {one.area for one in entries if one.name}
+    unnamed = [one for one in reversed(entries) if one.area not in named]
+    position = next((number for number, one in enumerate(unnamed) if one.repository == project.repository), 0)
+    for other in (one for one in unnamed[:position] if one.area != unnamed[position].area):
+        with open_history(location, artifacts=artifacts, project=other) as history:
+            commits = {one.subject.get("commit", "").lower() for one in history.invocations()[:_RECENT_INVOCATIONS]}
+        if any(commit and full_hash(commit, Path()).startswith(commit) for commit in commits):
+            raise HistoryProblem(
+                f"the history already has results for this repository's commits, but under another project, {other}",
+                hint=f"if the repository was renamed, set {PROJECT_VARIABLE} to {other} in all jobs, and import the results "
+                "again; if it is a fork, give it a name with `project` in chaos-notify.yaml",
+            )
+
+
+def find_shared_history(project: ProjectSettings) -> str:
+    """Return the remote in which the project's CI jobs store results, or "" if it has none."""
+    location = project.history or DEFAULT_REMOTE
+    if not project.found or not is_remote(location):
+        return ""
+    has_no_origin = location.startswith("git:origin#") and not git_output(Path(), "config", "--get", "remote.origin.url")
+    return "" if has_no_origin else project.resolve_location(location)
+
+
+def pull_shared_history(remote: str, policy: Policy, subject: Subject, *, history: str, artifacts: str | None) -> str:
+    """Pull what a decision about a build needs into the local ``history``. Return why that failed, or else ""."""
+    shown, window = without_password(remote), pass_window(policy)
+    logger.info(f"pulling {shown}")
+    with open_history(history, artifacts=artifacts, make=True) as opened:
+        if subject.commit:
+            commits = tuple(filter(None, (subject.commit, full_hash(subject.commit, Path()))))
+            partial = PartialPull(since=opened.clock.wall_ns() - window.ns if window else 0, commits=commits)
+        else:
+            partial = PartialPull(digests=subject.all_digests)
+        try:
+            with open_project_area(remote, opened, register=False) as area:
+                for name, why in pull(opened, area, partial=partial, logs=False).refused:
+                    logger.warning(f"{name}: rejected: {why}")
+        except ChaosError as error:
+            return f"the shared history {shown} cannot be read: {error.message}"
+    return ""
+
+
+TESTED: Final = "tested"
+"""The value of ``--digest`` that stands for the binaries that were last tested on the commit."""
+
+
+def last_tested_digests(history: HistoryReader, commit: str) -> tuple[str, ...]:
+    """Return the digests of the binaries in the commit's newest result from each environment and cluster."""
+    newest: dict[tuple[str, str], PastScenario] = {}
+    results = history.results(ResultQuery(subject={"commit": commit}))
+    for result in (one for one in results if deployed_digests(one) and not (one.context.edited_files or one.context.checkout)):
+        newest.setdefault((result.environment_class, result.subject.get("cluster", "")), result)
+    return tuple(sorted(set().union(*map(deployed_digests, newest.values()))))
+
+
+def deployed_digests(result: PastScenario) -> set[str]:
+    """Return the digests of the binaries that a result's runs deployed."""
+    return {digest for run in result.runs for digest in run.binaries.values() if digest}
+
 
 _WORKING_TREE_NOTE: Final = (
     "the policy was read from the working tree; pass --policy-ref so that a commit cannot change its own policy"

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.errors import ChaosError, HistoryProblem
 from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
+from meshkit_chaos.history.bundle_evaluation import read_recorded_scenarios
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario, RecordedScenarios, ResultQuery
 from meshkit_chaos.history.evidence_archives import month_of, unpack_bundle, write_evidence
 from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.index_reader import IndexReader
-from meshkit_chaos.history.recorded_scenarios import read_recorded_scenarios
 from meshkit_chaos.history.stored_files import StoredFiles
 from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.scenario.model import Scenario

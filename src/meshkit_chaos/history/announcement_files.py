@@ -10,7 +10,7 @@ from typing import Final
 
 from meshkit_chaos.clock import Clock, format_iso, ulid
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence_file_classification import commit_key, digest
+from meshkit_chaos.history.evidence_archives import commit_key, digest
 
 FOLDER: Final = "announcements"
 _NAME: Final = re.compile(rf"{FOLDER}/\d{{4}}/\d{{2}}/[0-9A-HJKMNP-TV-Z]{{26}}-([0-9a-f]{{8}})-[0-9a-f]{{16}}\.json")

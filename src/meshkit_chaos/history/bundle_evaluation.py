@@ -1,7 +1,8 @@
-"""Evaluation of an invocation's evidence into its bundle, its record and its reports."""
+"""Evaluation of an invocation's evidence into its bundle, its record with the scenario definitions, and its reports."""
 
 from __future__ import annotations
 
+import re
 import tempfile
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -10,18 +11,67 @@ from typing import Final
 
 import msgspec
 
-from meshkit_chaos.campaign.invocation_event_log import read_invocation_log
+from meshkit_chaos.campaign.invocation_event_log import InvocationStarted, read_invocation_log
 from meshkit_chaos.campaign.result_loader import Results, read_results, require_fault_plugins
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.damaged_results import restore_failures
-from meshkit_chaos.history.data_model import PastInvocation, PastScenario
-from meshkit_chaos.history.evidence_archives import REPAIR_HINT, is_ulid, pack_bundle, unpack_bundle, write_evidence
-from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG, Evidence
+from meshkit_chaos.history.data_model import PastInvocation, PastScenario, RecordedScenarios
+from meshkit_chaos.history.evidence_archives import (
+    INVOCATION_LOG,
+    REPAIR_HINT,
+    Evidence,
+    is_ulid,
+    pack_bundle,
+    unpack_bundle,
+    write_evidence,
+)
 from meshkit_chaos.history.invocation_records import InvocationRecord
-from meshkit_chaos.history.recorded_scenarios import read_recorded_scenarios
 from meshkit_chaos.history.result_to_stored_values import to_history_values
-from meshkit_chaos.json_codec import encode, to_plain_data
+from meshkit_chaos.json_codec import decode, encode, to_plain_data
+from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import parse_lines
+from meshkit_chaos.run_journal.events import RunStarted, VersionsIdentified
+
+_JOURNAL: Final = re.compile(r"runs/[^/]+/[^/]+/journal\.jsonl")
+
+
+def read_recorded_scenarios(evidence: Evidence) -> RecordedScenarios:
+    """Read the scenario and environment definitions that an invocation ran."""
+    log = evidence.get(INVOCATION_LOG, b"").partition(b"\n")[0]
+    started = decode(log, InvocationStarted) if log else None
+    plans, versions = {}, dict[str, VersionsIdentified]()
+    for journal in (data for path, data in evidence.items() if _JOURNAL.fullmatch(path)):
+        if (start := _read_start_event(journal)) is not None:
+            scenario = start.plan.scenario
+            plans[scenario.id] = start.plan
+            if has_upgrade(scenario) and scenario.id not in versions and (found := _read_versions(journal)):
+                versions[scenario.id] = found
+    return RecordedScenarios(
+        file=started.file if started is not None else "",
+        scenarios={name: plan.scenario for name, plan in plans.items()},
+        environments={name: plan.environment for name, plan in plans.items()},
+        whole=started is not None and not started.selection,
+        default_environment=started is not None and started.options is not None and "--env" not in started.options,
+        test=started.test if started is not None else {},
+        directory=started.directory if started is not None else "",
+        release_trees={name: one.release_trees for name, one in versions.items() if one.release_trees},
+        repeat=started.repeat if started is not None else 0,
+        spread=started.spread if started is not None else 0,
+    )
+
+
+def _read_start_event(journal: bytes) -> RunStarted | None:
+    """Return the first event of a journal if it is the start of a run, or else None."""
+    entries, _, _ = parse_lines(journal.partition(b"\n")[0] + b"\n")
+    event = entries[0].event if entries else None
+    return event if isinstance(event, RunStarted) else None
+
+
+def _read_versions(journal: bytes) -> VersionsIdentified | None:
+    events = (entry.event for entry in parse_lines(journal)[0])
+    return next((event for event in events if isinstance(event, VersionsIdentified)), None)
+
 
 DocumentRenderer = Callable[["Results"], Mapping[str, bytes]]
 

@@ -24,8 +24,7 @@ from sqlalchemy.exc import DBAPIError, OperationalError, SQLAlchemyError
 
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.change_tracking_triggers import create_change_triggers
-from meshkit_chaos.history.index_tables import metadata
+from meshkit_chaos.history.index_tables import create_change_triggers, metadata
 from meshkit_chaos.history.outage_retry import NO_RETRY, HistoryAway, Retry, one_timeout
 
 SCHEMA_VERSION: Final = "0007"

@@ -1,4 +1,4 @@
-"""Bundles: reproducible archives that each contain the evidence of one invocation.
+"""Bundles: reproducible archives of an invocation's evidence, which is its log, run journals and sample blocks.
 
 A bundle is named ``runs/2026/11/<invocation>-<digest>.tar.gz``. The digest is that of the uncompressed tar, so it does not
 depend on the compressor. Bundles are untrusted input. Before anything reaches the disk, reading raises HistoryProblem for
@@ -8,19 +8,68 @@ whatever ``pack_bundle`` cannot have written: a wrong name, a link, an unexpecte
 from __future__ import annotations
 
 import gzip
+import hashlib
 import io
 import os
 import re
 import tarfile
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import format_iso, ulid_time
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence_file_classification import Evidence, digest, is_evidence
+from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, SAMPLES
+
+# The evidence of an invocation as a mapping of file names to bytes: its log, run journals and sample blocks.
+#
+# Everything else in a results directory is derived from these files or, like member logs, affects no verdict.
+
+INVOCATION_LOG: Final = "invocation.jsonl"
+_RUN: Final = r"runs/[a-z0-9][a-z0-9-]{0,63}/[0-9]{3,6}"
+_EVIDENCE_NAME: Final = re.compile(rf"{re.escape(INVOCATION_LOG)}|{_RUN}/(?:{re.escape(JOURNAL)}|{SAMPLES}/[0-9a-f]{{32}})")
+
+Evidence = Mapping[str, bytes]
+
+
+def is_evidence(name: str) -> bool:
+    """Return whether a path in a results directory is an invocation log, a run journal or a block of samples.
+
+    No other path is ever read from an evidence archive.
+    """
+    return _EVIDENCE_NAME.fullmatch(name) is not None
+
+
+def is_continuation(earlier: Evidence, later: Evidence) -> bool:
+    """Return whether ``later`` is the same invocation's files as ``earlier``, with data only appended or added.
+
+    The log and the journals may be longer, and other files must be equal.
+    """
+    return all(name in later and _is_file_continuation(name, data, later[name]) for name, data in earlier.items())
+
+
+def _is_file_continuation(name: str, earlier: bytes, later: bytes) -> bool:
+    """Return whether ``later`` equals ``earlier`` or, for a JSON lines file, starts with all its complete lines.
+
+    An incomplete last line is cut off when another writer takes over.
+    """
+    if name.endswith(".jsonl"):
+        return later.startswith(earlier[: earlier.rfind(b"\n") + 1])
+    return later == earlier
+
+
+def digest(data: bytes) -> str:
+    """Return the SHA-256 of the data, in hex."""
+    return hashlib.sha256(data).hexdigest()
+
+
+def commit_key(commit: str) -> str:
+    """Return a short digest of a ``commit`` label. A hash and its abbreviations of at least 7 digits have the same key."""
+    label = commit.strip().lower()
+    return digest((label[:7] if re.fullmatch("[0-9a-f]+", label) else label).encode(errors="replace"))[:8]
+
 
 MAX_EVIDENCE_BYTES: Final = 128 * 2**20
 """The size limit for the evidence of one invocation. A nightly run of twenty scenarios has a few MB."""

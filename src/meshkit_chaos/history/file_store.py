@@ -15,9 +15,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Protocol, runtime_checkable
 
-from meshkit_chaos.durable_files import sync_folder
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence_file_classification import digest
+from meshkit_chaos.history.evidence_archives import digest
+from meshkit_chaos.scratch import sync_folder
 
 MAX_FILE_BYTES: Final = 256 * 2**20
 """The size limit for one stored file. Anything larger was not written by this program."""

@@ -10,7 +10,7 @@ from typing import Final
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence_file_classification import digest
+from meshkit_chaos.history.evidence_archives import digest
 from meshkit_chaos.history.file_store import Store
 
 FOLDER: Final = "decisions"

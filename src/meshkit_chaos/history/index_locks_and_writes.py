@@ -19,8 +19,7 @@ from meshkit_chaos.history import sql
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.database import NOW_QUERIES
 from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, delivery_from_row
-from meshkit_chaos.history.result_queries import batches
-from meshkit_chaos.history.row_mapping import invocation_row, objective_rows, result_row, run_row
+from meshkit_chaos.history.result_queries import batches, invocation_row, objective_rows, result_row, run_row
 from meshkit_chaos.history.run_invalidations import Mark
 from meshkit_chaos.json_codec import encode
 

@@ -1,4 +1,4 @@
-"""The tables of the index in SQLAlchemy Core, with one schema for SQLite and PostgreSQL.
+"""The tables of the index, and the triggers that record which invocations changed.
 
 Times and durations are whole nanoseconds. Values that are only read whole, such as tags, binaries and combined objectives, are
 JSON text. Values that are searched have a column and an index. A result is one scenario in one invocation, and its runs and
@@ -10,6 +10,49 @@ from __future__ import annotations
 from typing import Final
 
 from sqlalchemy import BigInteger, Boolean, Column, ForeignKey, Index, Integer, MetaData, Table, Text, UniqueConstraint
+from sqlalchemy.engine import Connection
+
+# The database triggers that record which invocations changed, for new and migrated indexes.
+#
+# ``index_version`` counts their rows and identifies the triggers by name. Each change adds a permanent row of about 50 bytes.
+
+
+def create_change_triggers(connection: Connection) -> None:
+    """Create the triggers that record changed invocations. The tables must already exist."""
+    for statement in _SQLITE_TRIGGERS if connection.dialect.name == "sqlite" else _POSTGRES_TRIGGERS:
+        connection.exec_driver_sql(statement)
+
+
+_SQLITE_TRIGGERS: Final = (
+    """CREATE TRIGGER note_invocation_added AFTER INSERT ON invocations
+    BEGIN INSERT INTO changes (invocation) VALUES (NEW.invocation); END""",
+    """CREATE TRIGGER note_invocation_changed AFTER UPDATE ON invocations
+    BEGIN INSERT INTO changes (invocation) VALUES (NEW.invocation); END""",
+    """CREATE TRIGGER note_invocation_gone AFTER DELETE ON invocations
+    BEGIN INSERT INTO changes (invocation) VALUES (OLD.invocation); END""",
+    """CREATE TRIGGER note_result_changed AFTER UPDATE ON results
+    BEGIN INSERT INTO changes (invocation) VALUES (NEW.invocation); END""",
+    """CREATE TRIGGER note_run_changed AFTER UPDATE ON runs
+    BEGIN INSERT INTO changes (invocation) SELECT invocation FROM results WHERE result = NEW.result; END""",
+)
+
+_POSTGRES_TRIGGERS: Final = (
+    """CREATE FUNCTION note_change(named text) RETURNS void LANGUAGE sql AS $$
+    INSERT INTO changes (invocation, xact) VALUES (named, CAST(CAST(pg_current_xact_id() AS text) AS bigint)) $$""",
+    """CREATE FUNCTION note_own_change() RETURNS trigger LANGUAGE plpgsql AS $$
+    BEGIN
+        IF TG_OP = 'DELETE' THEN PERFORM note_change(OLD.invocation); ELSE PERFORM note_change(NEW.invocation); END IF;
+        RETURN NULL;
+    END $$""",
+    """CREATE FUNCTION note_change_of_run() RETURNS trigger LANGUAGE plpgsql AS $$
+    BEGIN PERFORM note_change(invocation) FROM results WHERE result = NEW.result; RETURN NULL; END $$""",
+    """CREATE TRIGGER note_invocation AFTER INSERT OR UPDATE OR DELETE ON invocations
+    FOR EACH ROW EXECUTE FUNCTION note_own_change()""",
+    "CREATE TRIGGER note_result AFTER UPDATE ON results FOR EACH ROW EXECUTE FUNCTION note_own_change()",
+    "CREATE TRIGGER note_run AFTER UPDATE ON runs FOR EACH ROW EXECUTE FUNCTION note_change_of_run()",
+)
+"""``xact`` shows which snapshots see a change, because sequence numbers are not in commit order."""
+
 
 metadata: Final = MetaData()
 

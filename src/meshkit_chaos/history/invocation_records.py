@@ -17,8 +17,7 @@ from msgspec import Struct
 from meshkit_chaos.clock import ulid_time
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, RecordedScenarios
-from meshkit_chaos.history.evidence_archives import decompress_limited
-from meshkit_chaos.history.evidence_file_classification import commit_key, digest
+from meshkit_chaos.history.evidence_archives import commit_key, decompress_limited, digest
 from meshkit_chaos.json_codec import decode, encode
 
 FOLDER: Final = "records"

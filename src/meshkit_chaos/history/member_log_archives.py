@@ -21,8 +21,14 @@ import msgspec
 from msgspec import Struct
 
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence_archives import BundleName, build_tar, decompress_limited, parse_bundle_name, read_tar_files
-from meshkit_chaos.history.evidence_file_classification import Evidence
+from meshkit_chaos.history.evidence_archives import (
+    BundleName,
+    Evidence,
+    build_tar,
+    decompress_limited,
+    parse_bundle_name,
+    read_tar_files,
+)
 from meshkit_chaos.history.file_store import FileStore
 from meshkit_chaos.history.index_reader import ConnectionSource, IndexReader
 from meshkit_chaos.json_codec import decode, encode

@@ -17,7 +17,7 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence_file_classification import digest
+from meshkit_chaos.history.evidence_archives import digest
 from meshkit_chaos.json_codec import decode, encode
 
 _NAME: Final = re.compile(r"deliveries/\d{4}/\d{2}/(?:\d{2}/)?([0-9a-f]{16})-(\d{4,10})-([0-9a-f]{16})\.json")

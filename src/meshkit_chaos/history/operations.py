@@ -11,16 +11,13 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.campaign.result_loader import Results
-from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import ChaosError, HistoryProblem, UsageError
 from meshkit_chaos.history.bundle_evaluation import no_documents
 from meshkit_chaos.history.evidence_archives import REPAIR_HINT, unpack_bundle, write_evidence
 from meshkit_chaos.history.file_store import blob_path
 from meshkit_chaos.history.member_log_archives import read_logs
 from meshkit_chaos.history.partial_pull import PartialPull
-from meshkit_chaos.history.remote_project_area import open_project_area
-from meshkit_chaos.history.remote_pull import pull
-from meshkit_chaos.history.remote_push import TransferReport, push
+from meshkit_chaos.history.remote_pull import TransferReport, open_project_area, pull, push
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.retention_cleanup import (
     OldBundle,
@@ -34,6 +31,7 @@ from meshkit_chaos.history.retention_cleanup import (
 )
 from meshkit_chaos.history.stored_files import StoredFiles
 from meshkit_chaos.logs import logger
+from meshkit_chaos.scratch import write_derived
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
 

@@ -1,4 +1,4 @@
-"""The choice of the files that a job needs in order to decide on a build and to notify, made from their names alone."""
+"""Which files a job needs from a remote, and which of them the last pull could not read."""
 
 from __future__ import annotations
 
@@ -7,8 +7,13 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from meshkit_chaos.history.evidence_file_classification import commit_key
+import msgspec
+from msgspec import Struct
+
+from meshkit_chaos.history.evidence_archives import commit_key
+from meshkit_chaos.history.file_store import Store
 from meshkit_chaos.history.invocation_records import PASSED, RecordName
+from meshkit_chaos.json_codec import decode, encode
 
 STREAK_LENGTH: Final = 60
 """The number of results that notifications read of a scenario that did not pass recently."""
@@ -49,3 +54,36 @@ class PartialPull:
             is_in_streak = one.line in troubled and lines[one.line] <= STREAK_LENGTH
             if at >= self.since or one.commit in commits or is_in_streak or outcomes[one.line, one.outcome] <= LAST_RESULTS:
                 yield one
+
+
+UNKNOWN_RESULT: Final = "a stored result cannot be read, and may be a failure of any build"
+_FOLDER: Final = "pulls"
+_NAME: Final = f"{_FOLDER}/last.json"
+
+
+class Damage(Struct, frozen=True):
+    """A file that cannot be read, and may hide a failure. It concerns the commit with this ``commit_key``, or else all."""
+
+    why: str
+    commit: str = ""
+
+
+class PullStatus(Struct, frozen=True, kw_only=True):
+    """``is_partial``: some pull left bundles in the remote. ``failure``: why the last pull did not finish."""
+
+    is_partial: bool = False
+    failure: str = ""
+    damage: tuple[Damage, ...] = ()
+
+
+def read_pull_status(store: Store) -> PullStatus:
+    if _NAME not in store.names(_FOLDER):
+        return PullStatus()
+    try:
+        return decode(store.read(_NAME), PullStatus)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        return PullStatus(is_partial=True, failure=f"{store.where}/{_NAME} is damaged")
+
+
+def write_pull_status(store: Store, status: PullStatus) -> None:
+    store.change({_NAME: encode(status) if status != PullStatus() else None})

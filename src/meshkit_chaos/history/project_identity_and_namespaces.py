@@ -1,4 +1,4 @@
-"""Identification of projects, and of the part of a shared history that belongs to each.
+"""The identity of projects, the part of a shared history that belongs to each, and which one is current.
 
 A history has one *area* for each project, with its own tables and files. The first project gets the main area, which is where
 earlier versions keep everything. So their records need no migration, and their runners never see another project's data.
@@ -7,13 +7,19 @@ earlier versions keep everything. So their records need no migration, and their 
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 from collections.abc import Sequence
 from itertools import chain
+from pathlib import Path
 from posixpath import normpath
 from typing import Final
 
 from msgspec import Struct, structs
+
+from meshkit_chaos.git import directory_in_repository, git_output
+from meshkit_chaos.project.lookup import current_project
+from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 
 MAIN_AREA: Final = ""
 PROJECT_VARIABLE: Final = "MESHKIT_CHAOS_PROJECT"
@@ -123,3 +129,41 @@ def new_area_name(project: Project) -> str:
     text = (project.name or project.repository).casefold()
     readable = re.sub(r"[^a-z0-9]+", "_", text.rpartition("/")[2])[:20].strip("_") or "project"
     return f"{readable}_{hashlib.sha256(text.encode()).hexdigest()[:8]}"
+
+
+PLACEHOLDER_NAME: Final = "the mesh"
+"""The project name that ``notify init`` writes if it finds no better one. It does not identify a project."""
+
+
+def detect_project(routes_project: str | None = None) -> Project:
+    """Return the project whose part of a shared run history the current command uses.
+
+    An environment variable can name it. Otherwise it is identified by the name in the project file or the routes file, and by
+    the git remote ``origin``. ``routes_project`` is the name in the routes file, if the caller has already read it.
+    """
+    if name := os.environ.get(PROJECT_VARIABLE, "").strip():
+        return Project(name=name)
+    settings = current_project()
+    name = settings.name or (routes_project if routes_project is not None else _read_project_name(settings.routes_file))
+    repository = origin_repository(Path())
+    folder = directory_in_repository(settings.folder) if settings.name and repository else ""
+    return Project(name="" if name == PLACEHOLDER_NAME else name, repository=repository, folder=folder)
+
+
+def origin_repository(folder: Path) -> str:
+    """Return the repository name from the git remote ``origin`` in ``folder``, or an empty string."""
+    return normalise_repository_url(git_output(folder, "config", "--get", "remote.origin.url"))
+
+
+def _read_project_name(file: Path) -> str:
+    """Return the ``project`` key of a notification routing file (chaos-notify.yaml), or an empty string.
+
+    Only this key is read, so that a mistake elsewhere in the file does not change the project.
+    """
+    try:
+        data = file.read_bytes()
+    except OSError:
+        return ""
+    root = parse_yaml(data, path=str(file)).root
+    name = root.data.get("project") if root is not None and isinstance(root.data, dict) else None
+    return name.strip() if isinstance(name, str) else ""

@@ -16,9 +16,9 @@ from meshkit_chaos.history.evidence_archives import invocation_of
 from meshkit_chaos.history.file_store import FileStore, read_files
 from meshkit_chaos.history.git_branch_store import GitBranchStore
 from meshkit_chaos.history.invocation_records import PASSED, RecordName, encode_record
+from meshkit_chaos.history.partial_pull import read_pull_status
 from meshkit_chaos.history.project_registry import AREAS_DIRECTORY, ENTRY_NAME
-from meshkit_chaos.history.pull_status import read_pull_status
-from meshkit_chaos.history.remote_project_area import open_project_area
+from meshkit_chaos.history.remote_pull import open_project_area
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.run_invalidations import is_mark
 from meshkit_chaos.history.storage_url_opener import open_remote_store, shared_git_stores

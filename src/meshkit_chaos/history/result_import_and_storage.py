@@ -21,8 +21,7 @@ from meshkit_chaos.history import index_locks_and_writes
 from meshkit_chaos.history.bundle_evaluation import DocumentRenderer, EvaluatedBundle, evaluate_evidence, no_documents
 from meshkit_chaos.history.damaged_results import collect_results
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.evidence_archives import month_of, pack_bundle
-from meshkit_chaos.history.evidence_file_classification import INVOCATION_LOG, Evidence, digest
+from meshkit_chaos.history.evidence_archives import INVOCATION_LOG, Evidence, digest, month_of, pack_bundle
 from meshkit_chaos.history.file_store import Store, blob_name, blob_path, read_files, require_content
 from meshkit_chaos.history.index_reader import IndexReader
 from meshkit_chaos.history.invocation_records import InvocationRecord, decode_record, encode_record, record_name

@@ -22,7 +22,7 @@ from meshkit_chaos.history.index_reader import SIMULATED_BINARIES, IndexReader
 from meshkit_chaos.history.index_tables import contexts, invocations, objectives, results, runs, strikes, subjects
 from meshkit_chaos.history.injection_window_grouping import FIXED_OFFSET
 from meshkit_chaos.history.overview_table_cells import DailyTotal, slowness_key
-from meshkit_chaos.history.row_mapping import invocation_from_row
+from meshkit_chaos.history.result_queries import invocation_from_row
 from meshkit_chaos.history.timeline import short_branch
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.tested_files.lists import FileList

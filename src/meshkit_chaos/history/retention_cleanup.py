@@ -16,8 +16,7 @@ from meshkit_chaos.history.member_log_archives import bundle_of_logs, log_archiv
 from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, is_delivery
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.result_queries import batches
-from meshkit_chaos.history.stored_files import StoredFiles, dropped_marker, store_intact
-from meshkit_chaos.history.unindexed_files import unindexed_bundles
+from meshkit_chaos.history.stored_files import StoredFiles, dropped_marker, store_intact, unindexed_bundles
 from meshkit_chaos.slo import Duration
 
 

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.evidence_file_classification import digest
+from meshkit_chaos.history.evidence_archives import digest
 from meshkit_chaos.json_codec import decode, encode
 
 _NAME: Final = re.compile(r"marks/\d{4}/\d{2}/([0-9A-HJKMNP-TV-Z]{26})-([0-9a-f]{16})\.json")

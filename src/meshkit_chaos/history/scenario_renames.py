@@ -1,4 +1,4 @@
-"""A view of a history in which every scenario has its current id, including the results from before a rename.
+"""Views of a history in which scenarios have their current ids, and paths are relative to one directory.
 
 A scenario declares its former id with ``was``. A query for an old id is answered with the new one. A result from before the
 rename has its id at that time in ``was``.
@@ -7,6 +7,7 @@ rename has its id at that time in ``was``.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 
 from msgspec import structs
 
@@ -151,3 +152,28 @@ def _rename_announced(invocations: tuple[PastInvocation, ...], names: dict[str, 
         else one
         for one in invocations
     )
+
+
+def seen_from(directory: str, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
+    """Return results with the options that repeat them in ``directory``, which is a path from the repository's root."""
+    return tuple(structs.replace(one, context=one.context.seen_from(directory)) for one in results)
+
+
+@dataclass(frozen=True, slots=True)
+class HistorySeenFrom:
+    """A reader that applies ``seen_from`` to every result."""
+
+    reader: HistoryReader
+    directory: str
+
+    def results(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        return seen_from(self.directory, self.reader.results(query))
+
+    def known(self) -> tuple[PastScenario, ...]:
+        return seen_from(self.directory, self.reader.known())
+
+    def invocations(self, *, since: int | None = None, before: int | None = None) -> tuple[PastInvocation, ...]:
+        return self.reader.invocations(since=since, before=before)
+
+    def pruned_failures(self) -> tuple[PastScenario, ...]:
+        return seen_from(self.directory, self.reader.pruned_failures())

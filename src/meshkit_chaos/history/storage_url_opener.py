@@ -1,4 +1,4 @@
-"""Parsing of location strings, and opening of the histories and remotes that they name.
+"""Open the current project's history, or a remote, given its location.
 
 A history is a directory (with ``index.sqlite`` and ``artifacts/``), ``sqlite:///FILE`` or ``postgresql://…``. A remote is a
 directory, ``s3://bucket/prefix`` or ``git:PLACE#BRANCH``. Other locations are rejected, and so is a missing history unless it
@@ -8,6 +8,7 @@ is to be created.
 from __future__ import annotations
 
 import contextlib
+import os
 import re
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -16,17 +17,19 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.clock import Clock
+from meshkit_chaos.clock import Clock, SystemClock
 from meshkit_chaos.errors import HistoryProblem, UsageError
 from meshkit_chaos.history import git_branch_store, s3_store
 from meshkit_chaos.history.database import open_postgres, open_sqlite
 from meshkit_chaos.history.file_store import FileStore, FolderStore, Store
 from meshkit_chaos.history.git_branch_store import GitBranchStore
-from meshkit_chaos.history.outage_retry import NO_RETRY, Retry
+from meshkit_chaos.history.outage_retry import NO_RETRY, WAIT_VARIABLE, Retry
 from meshkit_chaos.history.project_identity_and_namespaces import (
     MAIN_AREA,
     NO_PROJECT,
     Project,
+    active_entries,
+    detect_project,
     entry_to_register,
     remote_area_of,
 )
@@ -41,8 +44,10 @@ from meshkit_chaos.history.project_registry import (
 )
 from meshkit_chaos.history.result_import_and_storage import History
 from meshkit_chaos.history.s3_store import BucketStore
+from meshkit_chaos.logs import logger
 from meshkit_chaos.redaction.credentials import without_password
 from meshkit_chaos.scratch import scratch_directory
+from meshkit_chaos.slo import Duration
 
 INDEX_FILE: Final = "index.sqlite"
 ARTIFACTS_DIRECTORY: Final = "artifacts"
@@ -228,3 +233,65 @@ class MissingStore:
             "a history in PostgreSQL needs a separate location for its evidence bundles",
             hint="pass a directory or s3://… with --artifacts",
         )
+
+
+def check_index_not_lost(folder: Path) -> None:
+    """Raise HistoryProblem if a history directory has evidence archives but its index database is missing."""
+    with contextlib.suppress(OSError):  # opening the history reports other errors
+        # Check in this order, because a process that is creating a history writes the index first.
+        if any((folder / ARTIFACTS_DIRECTORY).glob("runs/*/*/*.tar.gz")) and not (folder / INDEX_FILE).exists():
+            raise HistoryProblem(
+                f"the history in {folder} has lost its index, {INDEX_FILE}",
+                hint="run `meshkit-chaos history rebuild` to recreate it from the remaining evidence bundles",
+            )
+
+
+DEFAULT_HISTORY: Final = "chaos-history"
+HISTORY_VARIABLE: Final = "MESHKIT_CHAOS_HISTORY"
+
+
+def open_history(
+    location: str = DEFAULT_HISTORY,
+    *,
+    artifacts: str | None = None,
+    make: bool = False,
+    rebuilding: bool = False,
+    project: Project | None = None,
+) -> History:
+    """Open a project's history, by default the current project's. The caller must close it.
+
+    With ``make``, a missing history is created. Raises HistoryProblem (exit code 2) if the history is missing or unusable, and
+    UsageError (exit code 4) if the location is invalid.
+    """
+    if not rebuilding:
+        check_index_not_lost(Path(location))
+    return open_history_at(
+        location,
+        SystemClock(),
+        artifacts=artifacts,
+        create=make,
+        retry=_retry_from_environment(),
+        project=project or detect_project(),
+    )
+
+
+def open_project_history(location: str, *, artifacts: str | None, name: str) -> History:
+    """Open the history of the project with this name.
+
+    If no project has that name, it is treated as a display title, and the current project's history is opened.
+    """
+    with open_history(location, artifacts=artifacts, project=NO_PROJECT) as main, main.database.reading() as connection:
+        known = any(project.name.casefold() == name.casefold() for project in active_entries(projects_in_index(connection)))
+    return open_history(location, artifacts=artifacts, project=Project(name=name) if known and name else None)
+
+
+def _retry_from_environment() -> Retry:
+    """Return the retry policy for history outages, with the waiting time from its environment variable.
+
+    Raises UsageError if the variable is not a valid duration.
+    """
+    wait = os.environ.get(WAIT_VARIABLE)
+    try:
+        return Retry(wait_s=Duration.parse(wait).seconds if wait else 0, warn=logger.warning)
+    except ValueError as error:
+        raise UsageError(f"{WAIT_VARIABLE}: {error}") from error

@@ -1,4 +1,4 @@
-"""What a store has of each bundle, and the search for damage in it."""
+"""What a store has of each bundle, and the search for files that are damaged or missing from the index."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from meshkit_chaos.errors import ChaosError, HistoryProblem
 from meshkit_chaos.history import invocation_records
 from meshkit_chaos.history.announcement_files import announced_commit_key, verify_announcement_file
 from meshkit_chaos.history.bundle_evaluation import read_bundle
-from meshkit_chaos.history.evidence_archives import invocation_of, is_bundle, unpack_bundle
-from meshkit_chaos.history.evidence_file_classification import is_continuation
+from meshkit_chaos.history.evidence_archives import invocation_of, is_bundle, is_continuation, unpack_bundle
 from meshkit_chaos.history.file_store import FileStore, Store, blob_name, read_files, require_content
 from meshkit_chaos.history.gate_decision_file_names import decided_at, verify_decision_file
+from meshkit_chaos.history.index_reader import IndexReader
 from meshkit_chaos.history.invocation_records import InvocationRecord, NewerFormat, RecordName, decode_record, parse_record_name
 from meshkit_chaos.history.member_log_archives import bundle_of_logs, unpack_logs
 from meshkit_chaos.history.notification_delivery_files import is_delivery, read_delivery
 from meshkit_chaos.history.outage_retry import HistoryAway
 from meshkit_chaos.history.project_registry import ENTRY_NAME, decode_project
-from meshkit_chaos.history.run_invalidations import is_mark, read_mark
+from meshkit_chaos.history.run_invalidations import is_mark, parse_mark_id, read_mark
 
 _DROPPED: Final = "dropped"
 LOST: Final = "lost"
@@ -170,3 +170,29 @@ def store_intact(store: FileStore, files: Mapping[str, bytes]) -> None:
     if store.add(files) < len(files):
         stored = read_files(store, list(files))
         store.change({name: files[name] for name, data in stored if data != files[name] and find_damage(name, data)})
+
+
+# Detection of stored bundles and marks that are missing from the index.
+#
+# This happens after a restore, with a new database next to an old bucket, after a writer was killed, and during a write.
+
+
+def unindexed_bundles(index: IndexReader, files: StoredFiles) -> list[str]:
+    """Return the bundles whose results the index lacks, newest first. A copy that the indexed one outranks is left out."""
+    indexed = index.bundles()
+    others = sorted(files.known.difference(indexed.values()), reverse=True)
+    pruned = index.pruned_invocations() - indexed.keys() if others else frozenset()
+
+    def is_outranked(name: str) -> bool:
+        if (counted := indexed.get(invocation_of(name))) is None:
+            return False
+        record, best = files.load_record(name), files.load_record(counted)
+        return record is not None and best is not None and record.rank < best.rank
+
+    return [name for name in others if invocation_of(name) not in pruned and not is_outranked(name)]
+
+
+def unindexed_marks(index: IndexReader, store: Store) -> list[str]:
+    """Return the names of the stored run invalidation records that the history's index lacks. Raises HistoryProblem."""
+    stored, known = store.names("marks"), index.mark_ids()
+    return sorted(name for name in stored if (mark := parse_mark_id(name)) and mark not in known)

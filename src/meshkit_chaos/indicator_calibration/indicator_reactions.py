@@ -14,7 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshkit_chaos.indicator_calibration.outage_scenarios import longest_window
-from meshkit_chaos.indicator_calibration.results import Reaction
+from meshkit_chaos.indicator_calibration.text_report import Reaction
 from meshkit_chaos.indicators import SCRAPE, IndicatorPoint, IndicatorTracker, JournalFacts, probes_by_name
 from meshkit_chaos.judge.indicator_series import missing_metrics_hint, sampling_interval
 from meshkit_chaos.promql import parse

@@ -1,4 +1,4 @@
-"""Run a calibration: one ordinary run for each outage, with the engine's journal, watchdog and verified rollback.
+"""Runs a calibration under the environment's lease: one ordinary run for each outage.
 
 The runs are recorded below ``runs/``, where ``recover`` finds them. No invocation log is written, so ``history import`` rejects
 the folder and a calibration can never count as a scenario's result.
@@ -7,23 +7,33 @@ the folder and a calibration can never count as a scenario's result.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from meshkit_chaos.campaign.invocation_event_log import RUNS
-from meshkit_chaos.clock import Clock, ulid
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.environment_per_run import ScheduledRun
+from meshkit_chaos.campaign.scenario_loop import execute_run
+from meshkit_chaos.clock import Clock, SystemClock, ulid
+from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.execution.environment_per_run import RunTarget, ScheduledRun, hide_secrets
+from meshkit_chaos.execution.persistent_environment_runs import PersistentRunTarget
+from meshkit_chaos.execution.run_command_orchestration import choose_results_directory
+from meshkit_chaos.execution.run_progress_output import live_progress
+from meshkit_chaos.execution.run_request import TargetOptions
+from meshkit_chaos.execution.target_opening import hold_environment_lease, open_run_target
+from meshkit_chaos.exit_status import note_results_directory
 from meshkit_chaos.indicator_calibration.indicator_reactions import evaluate_reaction
 from meshkit_chaos.indicator_calibration.outage_scenarios import OUTAGES, Outage, build_outage_scenario, default_hold
-from meshkit_chaos.indicator_calibration.results import BLIND, CalibrationResult, OutageResult
+from meshkit_chaos.indicator_calibration.text_report import BLIND, CalibrationResult, OutageResult
 from meshkit_chaos.judge.abort_and_crash_findings import judge_outcome
 from meshkit_chaos.judge.final_environment_state import complete_teardown_evidence, determine_environment_state
 from meshkit_chaos.judge.run_validity_checks import judge_fault_effects, judge_not_run, judge_record_integrity
 from meshkit_chaos.plan import Capabilities, Plan, make_plan
 from meshkit_chaos.plan.feasibility import find_plan_rejections
+from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
 from meshkit_chaos.run_journal.stored_run_reader import read_record
@@ -144,3 +154,50 @@ def _combine_results(calibration: Calibration, results: Sequence[OutageResult]) 
         hold_ms=calibration.outage_length.ns // 10**6,
         outages=tuple(results),
     )
+
+
+def run_calibration(
+    target: TargetOptions, *, only: Outage | None, hold: Duration | None, out: Path | None, allow_outage: bool
+) -> tuple[CalibrationResult, Path]:
+    """Take down all members on purpose, to check which indicators (SLIs) detect a total outage.
+
+    The members are frozen and killed, or ``only`` one of the two, for the duration ``hold``. Return the result, and the
+    directory in which the runs are recorded.
+    """
+    with live_progress() as progress:
+        run_target, scenarios = open_run_target(target, progress.build_observers())
+        with closing(run_target):
+            _require_outage_consent(run_target, allow_outage=allow_outage)
+            calibration = Calibration(
+                file=scenarios,
+                environment=run_target.description,
+                capabilities=run_target.capabilities,
+                outages=(only,) if only else OUTAGES,
+                hold=hold,
+            )
+            run_target.authorize_commands(tuple(calibration.scenarios.values()), allow=target.allow.commands)
+            hide_secrets(run_target, scenarios.scenarios)
+            with (
+                hold_environment_lease(run_target, target.locking) as lease,
+                latch_signals() as signals,
+            ):
+                folder = choose_results_directory(out, parent=Path("chaos-calibration"))
+                note_results_directory(folder)
+                execute = partial(execute_run, run_target, lease)
+                return calibrate(
+                    calibration, out=folder, execute=execute, clock=SystemClock(), stopped=signals.stop_reason
+                ), folder
+
+
+def _require_outage_consent(run_target: RunTarget, *, allow_outage: bool) -> None:
+    """Raise UsageError if the environment was already running and ``--allow-outage`` was not given.
+
+    Calibration takes down all members at once, so it needs consent on an environment that it did not deploy.
+    """
+    if isinstance(run_target, PersistentRunTarget) and not allow_outage:
+        raise UsageError(
+            f"calibrate would take down all {len(run_target.capabilities.members)} members of {run_target.description.name} "
+            "at the same "
+            "time, and that environment was not deployed by this command",
+            hint="add --allow-outage if an outage there is acceptable, or choose a disposable environment with --env FILE",
+        )

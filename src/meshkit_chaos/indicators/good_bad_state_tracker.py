@@ -29,16 +29,15 @@ from meshkit_chaos.indicators.incomplete_probe_evaluation import (
     value_despite_missing_results,
 )
 from meshkit_chaos.indicators.increase_and_quantile_corrections import assess_with_corrections, may_need_corrections
-from meshkit_chaos.indicators.overlapping_pod_evaluation import OverlapEvaluator
+from meshkit_chaos.indicators.overlapping_pod_series import OverlapEvaluator
 from meshkit_chaos.indicators.range_query_sample_gaps import RangeGaps, find_lookbacks
-from meshkit_chaos.indicators.recording_rule_age import RuleAge
-from meshkit_chaos.indicators.sample_age import SampleAge
+from meshkit_chaos.indicators.recording_rule_age import RuleAge, SampleAge
 from meshkit_chaos.indicators.scrape_completeness_checks import ExportTracker, expected_absent_members, explain_incomplete_round
 from meshkit_chaos.indicators.scrape_or_probe_lookup import SCRAPE, find_query_sources, primary_source, source_of_series
 from meshkit_chaos.indicators.threshold_evaluation import Assessment, Assessor, fires_despite_failed_scrapes
 from meshkit_chaos.promql import Evaluator, Labels, PromQLError, SeriesLike, Storage, parse
 from meshkit_chaos.promql.prometheus_target_label_view import PrometheusView
-from meshkit_chaos.run_journal.sample_data_types import Round, Samples
+from meshkit_chaos.run_journal.sample_rows import Round, Samples
 from meshkit_chaos.slo import Band, Goodness, Indicator, Probe
 from meshkit_chaos.text_formatting import format_duration
 

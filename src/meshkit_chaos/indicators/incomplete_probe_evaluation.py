@@ -11,7 +11,7 @@ from meshkit_chaos.indicators.scrape_completeness_checks import format_by_cause
 from meshkit_chaos.indicators.threshold_evaluation import Assessor
 from meshkit_chaos.promql import EvaluationSettings, Evaluator, Storage, label, parse
 from meshkit_chaos.promql.series_selection import latest_sample
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Goodness, Indicator
 
 PROBE_DURATION: Final = "probe_duration_seconds"

@@ -17,7 +17,7 @@ from meshkit_chaos.indicators.fault_windows_and_baseline import JournalFacts
 from meshkit_chaos.indicators.scrape_completeness_checks import unavailable_during
 from meshkit_chaos.indicators.threshold_evaluation import Assessment, Assessor
 from meshkit_chaos.promql import Query, SeriesLike, Storage, format_labels, is_stale, label
-from meshkit_chaos.promql.range_functions import Window
+from meshkit_chaos.promql.rate_functions import Window
 from meshkit_chaos.promql.required_metrics_per_member import COUNTER_SUFFIXES
 from meshkit_chaos.promql.syntax_tree import Call, walk
 from meshkit_chaos.slo.probe import PROBE_SERIES

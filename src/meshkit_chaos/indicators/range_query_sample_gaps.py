@@ -24,7 +24,7 @@ from meshkit_chaos.promql.required_metrics_per_member import COUNTER_SUFFIXES
 from meshkit_chaos.promql.series_and_storage_types import Series
 from meshkit_chaos.promql.series_selection import Selection
 from meshkit_chaos.promql.syntax_tree import Call, Node, Subquery, children, series_argument, walk
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Indicator, Probe
 from meshkit_chaos.slo.probe import PROBE_SERIES
 

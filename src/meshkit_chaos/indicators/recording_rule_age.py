@@ -1,4 +1,4 @@
-"""The age of the scrapes behind a recording rule's samples.
+"""The age of what a query reads: recording rules, samples with their own timestamps, and a stalled Prometheus.
 
 A rule's sample has the time of its evaluation, but is computed from each member's last scrape before that. So a bad sample
 proves nothing about the time since that scrape, and the lower bound of a measured interval must reach back to it.
@@ -13,11 +13,99 @@ from itertools import chain, pairwise
 from typing import Final
 
 from meshkit_chaos.indicators.fault_windows_and_baseline import JournalFacts
-from meshkit_chaos.indicators.prometheus_stalls import has_just_resumed, last_sample_times, scrape_overran
-from meshkit_chaos.promql import EvaluationSettings, Evaluator, SeriesLike, Storage, label
+from meshkit_chaos.promql import EvaluationSettings, Evaluator, Labels, SeriesLike, Storage, format_labels, label
 from meshkit_chaos.promql.series_and_storage_types import is_rule_metric, is_stale
-from meshkit_chaos.promql.series_selection import Selection, latest_sample
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.promql.series_selection import Selection, exporter_timestamps, latest_sample
+from meshkit_chaos.promql.syntax_tree import Call, walk
+from meshkit_chaos.run_journal.sample_rows import Round
+from meshkit_chaos.slo import Duration
+
+_STALL_INTERVALS: Final = 2.5
+"""The number of scrape intervals without any scrape that count as a stall."""
+_OVERRUN_INTERVALS: Final = 1.5
+"""The scrape duration, in intervals, that indicates a stalled server. A timeout is at most one interval."""
+
+
+def last_sample_times(series: SeriesLike, until_ns: int, count: int) -> list[int]:
+    """Return the times of the last ``count`` samples up to a time, oldest first and without staleness markers."""
+    end = bisect_right(series.times, until_ns)
+    return [series.times[place] for place in range(max(0, end - 2 * count), end) if not is_stale(series.values[place])][-count:]
+
+
+def has_just_resumed(storage: Storage, tick: int, every: int) -> bool:
+    """Return whether the newest scrape is the first after a period in which no target was scraped."""
+    recent = [times for series in storage.named("up") if (times := last_sample_times(series, tick, 4))]
+    gaps = [(times[-2], times[-1], _scrape_interval(times, every)) for times in recent if len(times) > 2]
+    return any(
+        not any(start + spacing < at < end - spacing for times in recent for at in times)
+        and not any(times[0] > start + spacing and len(times) > 2 for times in recent)
+        for start, end, spacing in gaps
+        if end - start > _STALL_INTERVALS * spacing
+    )
+
+
+def scrape_overran(storage: Storage, tick: int, every: int) -> bool:
+    """Return whether the newest scrape of any target took longer than its timeout allows."""
+    for series in storage.named("scrape_duration_seconds"):
+        sample, times = latest_sample(series, tick, EvaluationSettings()), last_sample_times(series, tick, 4)
+        if sample is not None and len(times) > 1 and sample[1] * 10**9 > _OVERRUN_INTERVALS * _scrape_interval(times, every):
+            return True
+    return False
+
+
+def _scrape_interval(times: list[int], every: int) -> int:
+    """Return the observed scrape interval, which is at least ``every``. A server may scrape less often than configured."""
+    return max(every, min(later - earlier for earlier, later in pairwise(times)))
+
+
+_MS: Final = 10**6
+_ALWAYS_USABLE_NS: Final = 2 * 10**9
+"""The age up to which a sample is always usable. Brief caching and small clock offsets only widen measurements."""
+
+
+class SampleAge:
+    """Checks whether the samples that one query reads are too old, according to their exporters' own timestamps.
+
+    ``sampling_began`` is when the run's first scrape started.
+    """
+
+    def __init__(self, evaluator: Evaluator, *, sampling_began: int) -> None:
+        self._evaluator, self._began = evaluator, sampling_began
+        # A selector inside timestamp() is how a query checks the age for itself.
+        calls = (node for node in walk(evaluator.query.root) if isinstance(node, Call) and node.function == "timestamp")
+        self._selectors = set(evaluator.query.selectors).difference(call.args[0] for call in calls)
+        self._read: dict[Labels, bool] = {}
+
+    def find_oldest(self, storage: Storage, a_round: Round, facts: JournalFacts) -> tuple[int, str]:
+        """Return when the query's oldest sample was taken, and why that is too long ago (empty if it is not).
+
+        A sample from before the run, or from before the latest injection or revert, is no evidence of the present state.
+        """
+        settings = self._evaluator.settings
+        stamped = (
+            (sampled_at, labels)
+            for labels, sampled_at in exporter_timestamps(storage, a_round.tick, settings)
+            if self._is_read_by_query(labels)
+        )
+        sampled_at, labels = min(stamped, default=(a_round.start, ()))
+        age = a_round.start - sampled_at
+        if age <= _ALWAYS_USABLE_NS:
+            return min(sampled_at + _MS, a_round.start), ""  # a target truncates its time to milliseconds
+        changes = (at for window in facts.windows for at in (window.intended, window.revert_intended) if at is not None)
+        if age <= settings.lookback_ns and sampled_at >= max([self._began, *(at for at in changes if at <= a_round.start)]):
+            return sampled_at, ""
+        old = Duration(age // 10**9 * 10**9)
+        return (
+            a_round.start,
+            f"{format_labels(labels)} is {old} old according to its own timestamp: remove the timestamp, or check the clocks",
+        )
+
+    def _is_read_by_query(self, labels: Labels) -> bool:
+        """Return whether the query selects the series with these labels, other than inside ``timestamp()``."""
+        if labels not in self._read:
+            self._read[labels] = any(self._evaluator.view.selects(selector, labels) for selector in self._selectors)
+        return self._read[labels]
+
 
 _JITTER: Final = 1.1
 _MAX_MISSED_SCRAPES: Final = 3

@@ -10,7 +10,7 @@ from meshkit_chaos.indicators.fault_windows_and_baseline import JournalFacts
 from meshkit_chaos.indicators.scrape_or_probe_lookup import SCRAPE
 from meshkit_chaos.promql import Evaluator, Export, Storage
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 
 _MAX_LISTED: Final = 3
 _POSSIBLE_TIMEOUT_CAUSES: Final = ("no whole answer within", "its scrape failed (up is not 1)")

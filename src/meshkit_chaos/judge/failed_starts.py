@@ -7,12 +7,12 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.judge.excuse_causes import find_causes
 from meshkit_chaos.judge.excuses import excuse_expired_wait
 from meshkit_chaos.judge.machine_load import find_shortages
 from meshkit_chaos.judge.outside_changes import find_outside_changes
-from meshkit_chaos.judge.rollout_outages import is_rollout
 from meshkit_chaos.judge.run_validity_checks import describe_file_damage
+from meshkit_chaos.judge.silent_members import find_causes
+from meshkit_chaos.judge.unfinished_upgrade_recoveries import is_rollout
 from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows

@@ -7,8 +7,7 @@ from typing import Final
 
 from meshkit_chaos.faults import Lift, Unshape, lever_name
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Cause, Record, fault_windows, phase_spans
-from meshkit_chaos.run_journal.gateway_outage_finder import find_slow_gateway_periods
+from meshkit_chaos.run_journal.completed_run_data import Cause, Record, fault_windows, find_slow_gateway_periods, phase_spans
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, kind_of
 from meshkit_chaos.scenario.model import ParallelStep, RepeatStep, Step
 from meshkit_chaos.text_formatting import format_duration

@@ -1,4 +1,4 @@
-"""Finds the periods in which the machine was short of CPU, memory or disk I/O during a run.
+"""Find the periods in which the test machine was short of a resource, and the finding that describes its load.
 
 Resources that the members or their faults used do not count as a shortage: a system that needs more than the machine has is
 responsible for that. A record without machine metrics has no shortages.
@@ -13,11 +13,11 @@ from itertools import pairwise
 from typing import Final, Literal
 
 from meshkit_chaos.faults import CATALOGUE, LeverName
+from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.promql.series_and_storage_types import Series, label
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
-from meshkit_chaos.run_journal.gateway_outage_finder import find_slow_gateway_periods
-from meshkit_chaos.run_journal.host_metric_names import (
+from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, find_slow_gateway_periods, phase_spans
+from meshkit_chaos.run_journal.sample_rows import (
     CPU_SECONDS,
     DISK_BYTES,
     MACHINE,
@@ -26,6 +26,7 @@ from meshkit_chaos.run_journal.host_metric_names import (
     PRESSURE_SECONDS,
     UNTHROTTLED,
 )
+from meshkit_chaos.text_formatting import format_duration, format_list
 
 Resource = Literal["processor", "memory", "disk"]
 
@@ -227,3 +228,28 @@ def _is_memory_scarce(free: float | None, used: float | None) -> bool:
 
 def _is_less_than_half(part: float | None, total: float | None) -> bool:
     return part is not None and total is not None and part < total / 2
+
+
+MACHINE_RESOURCES_ID: Final = "machine-had-enough"
+
+
+def judge_machine_resources(record: Record) -> Iterator[Finding]:
+    """Yield a finding on the machine's shortages and the runner's stalls, or nothing if neither was recorded."""
+    rounds, overload = record.samples.rounds_of(MACHINE), describe_member_overload(record)
+    sentence = format_list(filter(None, (*_describe_trouble(record), overload)))
+    if not sentence and rounds:
+        unreported = format_list(f"{what} ({why})" for what, why in rounds[-1].failed.items())
+        sentence = "the machine had enough CPU, memory and disk"
+        sentence += f", as far as could be measured; it does not report {unreported}" if unreported else ""
+    if sentence:
+        hint = BUSY_HINT if overload or was_busy(record) else ""
+        yield Finding(about="assumption", id=MACHINE_RESOURCES_ID, verdict="pass", sentence=sentence, hint=hint)
+
+
+def _describe_trouble(record: Record) -> Iterator[str]:
+    for resource, name in RESOURCE_NAMES.items():
+        if shortages := [one for one in find_shortages(record) if one.resource == resource]:
+            total = format_duration(sum(shortage.end - shortage.start for shortage in shortages))
+            yield f"the machine was short of {name} for {total} ({max(shortages, key=lambda one: one.wait).reason})"
+    if stalls := [entry.t - stall.since for entry, stall in record.of(ev.RunnerStalled)]:
+        yield f"the runner was stalled for {format_duration(sum(stalls))}"

@@ -13,16 +13,15 @@ from msgspec import UNSET, structs
 
 from meshkit_chaos.indicators import IndicatorPoint, is_unstable
 from meshkit_chaos.judge.abort_and_crash_findings import judge_outcome
-from meshkit_chaos.judge.excuse_causes import find_causes
 from meshkit_chaos.judge.excuses import excuse_anomalies, excuse_expired_wait, excuse_outages, excuse_split_outage
 from meshkit_chaos.judge.indicator_series import missing_metrics_hint, sampling_interval
-from meshkit_chaos.judge.invariant_objectives import judge_always
 from meshkit_chaos.judge.late_steps import describe_changed_timing
 from meshkit_chaos.judge.recovery_objectives import judge_recovery_time, objective_finding
 from meshkit_chaos.judge.recovery_start_points import expected_sampling_end, observation_end, observed_points
-from meshkit_chaos.judge.rollout_outages import limit_rollout_outages
+from meshkit_chaos.judge.silent_members import find_causes
 from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
-from meshkit_chaos.judge.unfinished_upgrade_recoveries import account_for_later_upgrades
+from meshkit_chaos.judge.unanswered_probes import judge_always
+from meshkit_chaos.judge.unfinished_upgrade_recoveries import account_for_later_upgrades, limit_rollout_outages
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, VerdictName
 from meshkit_chaos.judge.workload_objectives import judge_consistent
 from meshkit_chaos.run_journal import events as ev

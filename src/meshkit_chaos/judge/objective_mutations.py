@@ -25,7 +25,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.promql import STALE, PromQLError, Series, is_stale, parse
 from meshkit_chaos.promql.prometheus_target_label_view import PrometheusView
 from meshkit_chaos.run_journal.completed_run_data import Record, phase_spans
-from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.run_journal.sample_rows import Samples
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator, Objective
 

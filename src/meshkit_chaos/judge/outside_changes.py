@@ -8,8 +8,7 @@ from msgspec import UNSET
 
 from meshkit_chaos.faults import Impose, NamedLever
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Cause, Record
-from meshkit_chaos.run_journal.gateway_outage_finder import NOTED_WITHIN_NS
+from meshkit_chaos.run_journal.completed_run_data import NOTED_WITHIN_NS, Cause, Record
 
 _HINT: Final = "use a persistent volume, or no resource limit"
 

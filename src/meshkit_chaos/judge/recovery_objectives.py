@@ -16,17 +16,23 @@ from msgspec import UNSET, structs
 
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.judge.abort_and_crash_findings import outcome_of
-from meshkit_chaos.judge.chance_recoveries import account_for_chance
 from meshkit_chaos.judge.indicator_series import describe_bad_values, missing_metrics_hint, to_readings
 from meshkit_chaos.judge.late_steps import injection_overrun
-from meshkit_chaos.judge.recovery_by_old_pods import account_for_old_pods, had_old_pods
-from meshkit_chaos.judge.recovery_by_revert import require_recovery_before_revert
+from meshkit_chaos.judge.recovery_by_old_pods import (
+    account_for_chance,
+    account_for_old_pods,
+    had_old_pods,
+    require_recovery_before_revert,
+)
 from meshkit_chaos.judge.recovery_start_points import (
+    LaterActions,
     Origin,
     build_recovery_query,
+    estimate_in_window,
     find_later_actions,
     find_origins,
     find_unready_origin,
+    is_interrupted,
     observed_points,
     steps_left_to_others,
 )
@@ -38,7 +44,6 @@ from meshkit_chaos.judge.recovery_time_estimator import (
     estimate_recovery,
     required_sampling_interval,
 )
-from meshkit_chaos.judge.recovery_windows import LaterActions, estimate_in_window, is_interrupted
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, VerdictName, worst_verdict
 from meshkit_chaos.run_journal.completed_run_data import Record
 from meshkit_chaos.slo import Indicator, Objective

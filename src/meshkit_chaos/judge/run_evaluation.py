@@ -18,8 +18,7 @@ from meshkit_chaos.judge.failed_starts import judge_failed_starts
 from meshkit_chaos.judge.failures_before_invalid_faults import keep_earlier_failures
 from meshkit_chaos.judge.fault_free_runs import FAULT_FREE_ID, is_fault_free, judge_control_run, judge_fault_free_run
 from meshkit_chaos.judge.final_environment_state import TORN_DOWN_HINT, determine_environment_state, judge_environment
-from meshkit_chaos.judge.machine_finding import MACHINE_RESOURCES_ID, judge_machine_resources
-from meshkit_chaos.judge.machine_load import was_busy
+from meshkit_chaos.judge.machine_load import MACHINE_RESOURCES_ID, judge_machine_resources, was_busy
 from meshkit_chaos.judge.objective_evaluation_dispatch import judge_objective, judge_rollback
 from meshkit_chaos.judge.run_validity_checks import (
     STEADY_STATE_ID,
@@ -30,8 +29,7 @@ from meshkit_chaos.judge.run_validity_checks import (
     judge_secret_leaks,
     judge_steady_state,
 )
-from meshkit_chaos.judge.tcp_probe_false_passes import discount_connect_only_probes
-from meshkit_chaos.judge.unevaluated_outage_hint import account_for_unevaluated_outages
+from meshkit_chaos.judge.tcp_probe_false_passes import account_for_unevaluated_outages, discount_connect_only_probes
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, FindingAbout, Verdict, worst_verdict
 from meshkit_chaos.redaction.settings import comparable
 from meshkit_chaos.run_journal import events as ev

@@ -1,4 +1,4 @@
-"""Checks the assumptions that must hold before a run's objectives mean anything.
+"""Checks the assumptions that must hold before the objectives of a run mean anything.
 
 The record must be intact, the steady state must hold before the fault, and the fault must take effect. Only facts that the
 fault cannot cause count here: traffic that vanishes during the fault is left to the objectives. A run that never reached its
@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from typing import Final
 
 from msgspec import structs
 
@@ -17,7 +18,6 @@ from meshkit_chaos.faults.member_impairment_types import NOT_MEASURED
 from meshkit_chaos.indicators import IndicatorPoint
 from meshkit_chaos.indicators.good_bad_state_tracker import drop_lost_points
 from meshkit_chaos.judge.abort_and_crash_findings import outcome_of
-from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT, format_fault_free_scenario
 from meshkit_chaos.judge.indicator_series import effective_kind, missing_metrics_hint, sampling_interval, series_of, to_readings
 from meshkit_chaos.judge.outside_changes import find_outside_changes
 from meshkit_chaos.judge.recovery_time_estimator import unsampled_time
@@ -29,6 +29,18 @@ from meshkit_chaos.run_journal.completed_run_data import FaultWindow, PhaseSpan,
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Indicator
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_share
+
+_MAX_ID_LENGTH: Final = 64
+_ID_SUFFIX: Final = "-by-itself"
+FAULT_FREE_HINT: Final = "to observe the system without faults, add this to `scenarios`: "
+
+
+def format_fault_free_scenario(indicator: str) -> str:
+    """Return a one-line YAML item for ``scenarios`` that observes an indicator for two minutes without faults."""
+    name = indicator[: _MAX_ID_LENGTH - len(_ID_SUFFIX)].rstrip("-") + _ID_SUFFIX
+    title = f"{indicator} stays good without faults"
+    return f"- {{id: {name}, title: {title}, steps: [{{wait: 2m}}], objectives: [{{stay: {indicator}, during: hold}}]}}"
+
 
 SCHEMA = 1
 STEADY_STATE_ID = "steady-state-held"

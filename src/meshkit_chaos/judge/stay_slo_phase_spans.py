@@ -12,8 +12,7 @@ from meshkit_chaos.faults import CATALOGUE, lever_name
 from meshkit_chaos.judge.injection_windows import find_injections
 from meshkit_chaos.judge.late_steps import covered_time
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import FaultWindow, PhaseSpan, Record, phase_spans
-from meshkit_chaos.run_journal.gateway_outage_finder import find_slow_gateway_periods
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, PhaseSpan, Record, find_slow_gateway_periods, phase_spans
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, kind_of
 from meshkit_chaos.slo import PhaseName
 

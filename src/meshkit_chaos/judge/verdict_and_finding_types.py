@@ -1,4 +1,4 @@
-"""The data types for verdicts, findings and measurements, and the rule that combines verdicts.
+"""The types of verdicts and findings, and the exit code of a verdict.
 
 Within one run, the order is ``not-run > invalid > fail > inconclusive > pass``. Adding a finding never improves a verdict, and
 a run without findings is inconclusive.
@@ -236,3 +236,19 @@ class InvocationVerdict(Struct, frozen=True, kw_only=True):
     runs: tuple[Verdict, ...]
     what_if: bool = False
     controls: tuple[Verdict, ...] = ()
+
+
+# Maps a verdict to an exit code. In order of precedence: 3 dirty environment, 1 fail, 2 undecided, 0 pass.
+#
+# An internal error (5) ranks between 3 and 1. It is not a verdict, and `cli/app.py` handles it.
+
+PASS, FAIL, UNDECIDED, DIRTY = 0, 1, 2, 3
+
+
+def exit_code(verdict: InvocationVerdict | Verdict) -> int:
+    """Return a command's exit code for a verdict. Usage errors (4) occur before there is a verdict."""
+    if verdict.environment == "dirty":
+        return DIRTY
+    if verdict.verdict == "fail":
+        return FAIL
+    return PASS if verdict.verdict == "pass" else UNDECIDED

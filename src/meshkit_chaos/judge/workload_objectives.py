@@ -1,4 +1,4 @@
-"""Evaluates ``consistent`` objectives: whether the recorded history of a workload fits its model."""
+"""Evaluate the objectives on a workload's history, including a version that refused every write."""
 
 from __future__ import annotations
 
@@ -9,17 +9,58 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.consistency.diverged_members import find_missing_writes
 from meshkit_chaos.consistency.jepsen_format import read_errors, read_history
 from meshkit_chaos.consistency.model_registry import MODELS, HistoryResult, check_history
 from meshkit_chaos.consistency.operations import NEVER, Anomaly, Operation, format_value, hashable
-from meshkit_chaos.judge.upgrade_writes import describe_untested_version
+from meshkit_chaos.consistency.set_checker import find_missing_writes
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, HistoryFacts, VerdictName, WitnessOperation
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows
 from meshkit_chaos.slo import Objective
 from meshkit_chaos.slo.workload import EXTRA_OUTPUT, UNREADABLE_VALUE, Workload
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_lower_bound, format_upper_bound
+
+_MIN_REFUSED: Final = 10
+_ADVICE: Final = "either that version is broken, or the scenario needs a longer `wait` step"
+_PEER_ADVICE: Final = "either the versions cannot work together, or the scenario needs a longer `wait` step"
+
+
+def describe_untested_version(record: Record, writes: Sequence[Operation], *, noun: str) -> str:
+    """Return a doubt if the system or one member acknowledged no write from an upgrade until its rollback or the end."""
+    windows = fault_windows(record)
+    upgrades = [one for one in windows if one.fault == "upgrade"]
+    others = [one for one in windows if one.fault != "upgrade"]
+    began = min(one.intended for one in windows)
+    writable = {write.member for write in writes if write.outcome == "ok" and (write.end_ns or 0) < began}
+    for index, window in enumerate(upgrades):
+        later, is_new = upgrades[index + 1 :], window.version != "old"
+        is_final = not later or (is_new and later[0].version == "old")
+        if is_final and _were_all_refused(writes, window, later, excused=others if later else ()):
+            return f"no {noun} was acknowledged after the {'upgrade' if is_new else 'rollback'}; {_ADVICE}"
+        (member,) = window.members
+        if is_new and writable > {member}:  # a sole primary may have handed over its role
+            own = [write for write in writes if write.member == member]
+            if _were_all_refused(own, window, [one for one in later if member in one.members], excused=others):
+                return f"{member} acknowledged no {noun} with the new version; {_ADVICE}"
+        for name in sorted(filter(None, writable)) if is_final and len(writable) > 1 else ():
+            if _were_all_refused([write for write in writes if write.member == name], window, later, excused=others):
+                return (
+                    f"{name} acknowledged no {noun} after the {'upgrade' if is_new else 'rollback'} of {member}; {_PEER_ADVICE}"
+                )
+    return ""
+
+
+def _were_all_refused(
+    writes: Sequence[Operation], upgrade: FaultWindow, later: Sequence[FaultWindow], *, excused: Sequence[FaultWindow]
+) -> bool:
+    """Return whether no write succeeded until the first ``later`` step, although enough were sent outside other faults."""
+    since, until = upgrade.reverted or NEVER, later[0].intended if later else NEVER
+    sent = [write for write in writes if since < (write.start_ns or 0) < until]
+    counted = sum(
+        not any(fault.intended <= (one.start_ns or 0) <= (fault.reverted or NEVER) for fault in excused) for one in sent
+    )
+    return counted >= _MIN_REFUSED and all(one.outcome != "ok" for one in sent)
+
 
 _SHORTEST_FAULT_NS: Final = 10**9
 """How long a fault counts as active at least. One that is over at once, such as a restart, still has an effect afterwards."""

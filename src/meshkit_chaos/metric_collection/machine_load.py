@@ -18,7 +18,8 @@ from typing import Final, Protocol
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.metric_collection.ticker import Ticker
 from meshkit_chaos.promql.series_and_storage_types import make_labels
-from meshkit_chaos.run_journal.host_metric_names import (
+from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples, Sample
+from meshkit_chaos.run_journal.sample_rows import (
     CPU_SECONDS,
     DISK_BYTES,
     MACHINE,
@@ -26,9 +27,8 @@ from meshkit_chaos.run_journal.host_metric_names import (
     MEMORY_BYTES,
     PRESSURE_SECONDS,
     UNTHROTTLED,
+    Round,
 )
-from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples, Sample
-from meshkit_chaos.run_journal.sample_data_types import Round
 from meshkit_chaos.slo import Duration
 
 _INTERVAL: Final = Duration(10**9)

@@ -13,11 +13,15 @@ from pathlib import Path
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.grafana_api import create_grafana_api
-from meshkit_chaos.metric_collection.metrics_server_auth import ServerClient, SourceSecrets, open_server_client
+from meshkit_chaos.metric_collection.grafana_frames import create_grafana_api
 from meshkit_chaos.metric_collection.metrics_server_interface import SourceApi
 from meshkit_chaos.metric_collection.metrics_server_poller import ExternalSource, FetchConfig, OnEvent, OnTimedRound
-from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession
+from meshkit_chaos.metric_collection.metrics_server_requests import (
+    ServerClient,
+    ServerSession,
+    SourceSecrets,
+    open_server_client,
+)
 from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi
 from meshkit_chaos.metric_collection.promql_selector_builder import build_selectors, parse_select_matchers, required_history_ns
 from meshkit_chaos.promql import Query

@@ -37,8 +37,7 @@ from meshkit_chaos.metric_collection.scraper import SCRAPE
 from meshkit_chaos.promql import Labels, Selector, label
 from meshkit_chaos.promql.empty_result_explanations import explain_failed_matcher
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.sample_data_types import Round
-from meshkit_chaos.run_journal.sample_rows import TimedSamples
+from meshkit_chaos.run_journal.sample_rows import Round, TimedSamples
 from meshkit_chaos.scenario.metrics_server_settings import ExternalMetrics
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_duration

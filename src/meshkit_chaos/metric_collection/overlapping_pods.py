@@ -11,7 +11,7 @@ from typing import Protocol, runtime_checkable
 from msgspec import UNSET, UnsetType, structs
 
 from meshkit_chaos.run_journal.in_memory_sample_store import Sample
-from meshkit_chaos.run_journal.sample_data_types import OverlappingPod
+from meshkit_chaos.run_journal.sample_rows import OverlappingPod
 
 SampleMember = Callable[[str], Awaitable[tuple[Sequence[Sample], str]]]
 """A function that returns a member's samples, and the reason if the tool could not take them."""

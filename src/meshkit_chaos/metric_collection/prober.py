@@ -31,7 +31,7 @@ from meshkit_chaos.metric_collection.ticker import Ticker
 from meshkit_chaos.network.pausable_request_timeout import Stopwatch
 from meshkit_chaos.promql.series_and_storage_types import Labels, make_labels
 from meshkit_chaos.run_journal.in_memory_sample_store import Sample
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Check, CheckResult, Duration, Probe
 from meshkit_chaos.slo.probe import PROBE_VALUE
 

@@ -22,14 +22,19 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
-from meshkit_chaos.metric_collection.recording_rule_staleness import RuleSeriesTracker
-from meshkit_chaos.metric_collection.sample_deduplication_buffer import RowBuffer
-from meshkit_chaos.metric_collection.scrape_target_status import NEVER, SHARED, ScrapeColumns, ScrapeTarget, ScrapeTargets
+from meshkit_chaos.metric_collection.sample_deduplication_buffer import RowBuffer, RuleSeriesTracker
+from meshkit_chaos.metric_collection.scrape_target_status import (
+    NEVER,
+    SHARED,
+    AttributedSeries,
+    ScrapeColumns,
+    ScrapeTarget,
+    ScrapeTargets,
+    SeriesOwnership,
+)
 from meshkit_chaos.metric_collection.scraper import SCRAPE
-from meshkit_chaos.metric_collection.series_to_member_mapping import AttributedSeries, SeriesOwnership
 from meshkit_chaos.promql.series_and_storage_types import Labels, is_rule_metric
-from meshkit_chaos.run_journal.sample_data_types import Round
-from meshkit_chaos.run_journal.sample_rows import Header, HeaderCache, Row, TimedSamples, columns_to_rows
+from meshkit_chaos.run_journal.sample_rows import Header, HeaderCache, Round, Row, TimedSamples, columns_to_rows
 
 _SLOTS_PER_INTERVAL: Final = 8
 _SLOTS_PER_BATCH: Final = 100 * _SLOTS_PER_INTERVAL

@@ -30,8 +30,7 @@ from meshkit_chaos.metric_collection.scraper import SCRAPE, Scraper
 from meshkit_chaos.promql import Query, parse, referenced_names
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples, Recorder
-from meshkit_chaos.run_journal.sample_data_types import Round
-from meshkit_chaos.run_journal.sample_rows import TimedSamples
+from meshkit_chaos.run_journal.sample_rows import Round, TimedSamples
 from meshkit_chaos.scenario.metrics_server_settings import TlsFiles
 from meshkit_chaos.slo import CheckResult, CommandCheck, Duration, Indicator, Probe
 from meshkit_chaos.slo.probe import ReadyCheck, WorkloadCheck

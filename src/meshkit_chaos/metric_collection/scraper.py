@@ -1,4 +1,4 @@
-"""A scraper that fetches all members' metrics concurrently, in rounds on a fixed schedule.
+"""Scrape the members' metrics pages, and add the target labels and the ``up`` series.
 
 Samples get the labels ``instance`` and ``member``, and a target's own labels of these names become ``exported_…``, as in
 Prometheus. Each member gets an ``up`` sample of 1 or 0. A page with any problem yields only the cause, because a partial page
@@ -9,8 +9,8 @@ timeout must not exceed the interval.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
+from functools import lru_cache, partial
 from typing import Final
 
 import httpx2
@@ -21,12 +21,40 @@ from meshkit_chaos.indicators.scrape_completeness_checks import format_by_cause
 from meshkit_chaos.metric_collection.exposition_parser import MAX_PAGE_BYTES, MetricFilter, ParsedPage, parse_page
 from meshkit_chaos.metric_collection.metrics_page_fetcher import MetricsPage, ScrapeFailure, fetch_page
 from meshkit_chaos.metric_collection.overlapping_pods import HasOverlappingPods, OverlapRound
-from meshkit_chaos.metric_collection.target_labels import add_target_labels, label_scraped_samples
 from meshkit_chaos.metric_collection.ticker import Ticker
-from meshkit_chaos.promql.exporter_timestamp_storage import age_labels
+from meshkit_chaos.promql.series_and_storage_types import Labels, make_labels
+from meshkit_chaos.promql.series_selection import age_labels
 from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples, Sample
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Duration
+
+
+def label_scraped_samples(samples: Sequence[Sample], *, member: str, is_up: bool) -> list[Sample]:
+    """Add the target labels to a member's samples, and append its ``up`` sample, which replaces an exported one."""
+    up = up_labels(member)
+    own = [(add_target_labels(labels, member), value) for labels, value in samples]
+    return [*(sample for sample in own if sample[0] != up), (up, 1.0 if is_up else 0.0)]
+
+
+@lru_cache(maxsize=1024)
+def up_labels(member: str) -> Labels:
+    """Return the labels of the ``up`` series, which shows whether a member's scrape succeeded."""
+    return make_labels("up", {"instance": member, "member": member})
+
+
+@lru_cache(maxsize=65_536)
+def add_target_labels(labels: Labels, member: str) -> Labels:
+    """Add the ``instance`` and ``member`` labels. Existing labels of these names get the prefix ``exported_``."""
+    moved = dict(labels)
+    for name in ("instance", "member"):
+        if name in moved:
+            free = f"exported_{name}"
+            while free in moved:
+                free = f"exported_{free}"
+            moved[free] = moved.pop(name)
+        moved[name] = member
+    return tuple(sorted(moved.items()))
+
 
 SCRAPE: Final = "scrape"
 _NS_PER_MS: Final = 10**6

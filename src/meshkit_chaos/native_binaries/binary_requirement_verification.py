@@ -20,9 +20,9 @@ import msgspec
 from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.native_binaries.bounds_checked_reader import ByteSource, Malformed
 from meshkit_chaos.native_binaries.directory_content import hash_content, list_build
-from meshkit_chaos.native_binaries.leftover_dotnet_runtime_files import describe_runtime_files
 from meshkit_chaos.native_binaries.native_code_detection import classify
 from meshkit_chaos.native_binaries.pe import read_pe
+from meshkit_chaos.native_binaries.toolchain_signatures import describe_runtime_files
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_file_model import NativeRequirement
 from meshkit_chaos.text_formatting import format_count

@@ -1,4 +1,4 @@
-"""Bounds-checked reading of untrusted bytes from a file or memory, and a single-pass hash and signature scan.
+"""Bounds-checked reading of untrusted bytes, and the header information that the ELF, Mach-O and PE parsers return.
 
 An offset or size outside the source raises ``Malformed``. Whatever a header claims, nothing is read beyond the source or beyond
 the requested size.
@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import struct
 from collections.abc import Mapping
-from typing import Final, Protocol
+from typing import Final, Literal, Protocol
 
 from msgspec import Struct
 
@@ -109,3 +109,27 @@ def scan_bytes(source: ByteSource, signatures: Mapping[str, bytes]) -> ScanResul
     if offset != source.size:
         raise Malformed(f"the file changed while it was being read: it had {source.size} bytes, but {offset} were read")
     return ScanResult(digest.hexdigest(), found)
+
+
+class ExecutableHeaders(Struct, frozen=True, kw_only=True):
+    """The information in the headers of an ELF, Mach-O or PE file.
+
+    ``end`` is the offset just after everything that the headers account for. ``comments`` are compiler identifications.
+    ``managed`` means that the file has the header of a .NET assembly. ``entry`` describes the entry point, and is empty if
+    there is no machine code there. ``code`` is true if the file contains any machine code.
+    """
+
+    format: Literal["elf", "mach-o", "pe"]
+    platforms: tuple[str, ...]
+    executable: bool
+    entry: str
+    code: bool
+    sections: tuple[str, ...] = ()
+    linked: tuple[str, ...] = ()
+    loader: str = ""
+    build_id: str = ""
+    stripped: bool = False
+    static: bool = False
+    managed: bool = False
+    comments: tuple[str, ...] = ()
+    end: int = 0

@@ -28,7 +28,7 @@ from meshkit_chaos.native_binaries.binary_requirement_verification import (
     verify,
     verify_directory,
 )
-from meshkit_chaos.native_binaries.build_report import BuiltBinary
+from meshkit_chaos.native_binaries.build_differences import BuiltBinary
 from meshkit_chaos.process_groups import killed_with_this_process
 from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run_journal.executable_info import BinaryFacts

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from meshkit_chaos.native_binaries.bounds_checked_reader import (
     ByteSource,
+    ExecutableHeaders,
     Malformed,
     NotAProgram,
     read_c_string,
@@ -20,7 +21,6 @@ from meshkit_chaos.native_binaries.bounds_checked_reader import (
     to_printable,
     unpack_at,
 )
-from meshkit_chaos.native_binaries.header_info_type import ExecutableHeaders
 
 MAGIC: Final = b"\x7fELF"
 MAX_SEGMENTS: Final = 1024

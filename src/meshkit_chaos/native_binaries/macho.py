@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from meshkit_chaos.native_binaries.bounds_checked_reader import (
     ByteSource,
+    ExecutableHeaders,
     Malformed,
     NotAProgram,
     read_c_string,
@@ -18,7 +19,6 @@ from meshkit_chaos.native_binaries.bounds_checked_reader import (
     to_printable,
     unpack_at,
 )
-from meshkit_chaos.native_binaries.header_info_type import ExecutableHeaders
 
 MAGICS: Final = (b"\xcf\xfa\xed\xfe", b"\xce\xfa\xed\xfe")
 UNIVERSAL: Final = b"\xca\xfe\xba\xbe"

@@ -15,13 +15,13 @@ from msgspec import Struct
 from meshkit_chaos.native_binaries import elf, macho, pe, toolchain_signatures
 from meshkit_chaos.native_binaries.bounds_checked_reader import (
     ByteSource,
+    ExecutableHeaders,
     Malformed,
     NotAProgram,
     ScanResult,
     scan_bytes,
     to_printable,
 )
-from meshkit_chaos.native_binaries.header_info_type import ExecutableHeaders
 from meshkit_chaos.run_journal.executable_info import BinaryClass, BinaryFacts
 
 MAX_TRAILING_BYTES: Final = 4096

@@ -11,13 +11,13 @@ from msgspec import Struct
 
 from meshkit_chaos.native_binaries.bounds_checked_reader import (
     ByteSource,
+    ExecutableHeaders,
     Malformed,
     read_c_string,
     read_exactly,
     to_printable,
     unpack_at,
 )
-from meshkit_chaos.native_binaries.header_info_type import ExecutableHeaders
 
 MAGIC: Final = b"MZ"
 MAX_SECTIONS: Final = 96

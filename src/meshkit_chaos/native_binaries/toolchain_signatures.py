@@ -1,4 +1,4 @@
-"""Byte signatures that toolchains, runtimes and packers leave in their output, and what each one indicates.
+"""The byte signatures and the runtime files that toolchains, runtimes and packers leave behind.
 
 Each signature was seen in real files, or comes from the public source of the tool that writes it (see
 ``docs/reference/environments.md``). Each is long enough not to occur by chance.
@@ -7,9 +7,45 @@ Each signature was seen in real files, or comes from the public source of the to
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import Final
+
+# Finds .NET runtime files next to a program, such as those left by an earlier build into the same directory.
+#
+# The files are only mentioned for information, and never count against the program, which is classified by its own bytes. Files
+# are recognised by name, except that the contents of a ``.dll`` are checked.
+
+RUNTIME_LIBRARY_NAME: Final = re.compile(
+    r"(lib)?(coreclr|clrjit|hostfxr|hostpolicy|mscordaccore|mscordbi|monosgen-2\.0)\.(so|dylib|dll)"
+)
+_MAX_LISTED: Final = 3
+_MAX_OPENED: Final = 200
+
+
+def describe_runtime_files(program: str, names: Iterable[str], *, is_assembly: Callable[[str], bool]) -> tuple[str, ...]:
+    """Return one sentence for each kind of .NET runtime file among the names in a program's directory."""
+    siblings = sorted(name for name in names if name != program)
+    stem = program.removesuffix(".exe")
+    manifests = [name for name in siblings if name in (f"{stem}.deps.json", f"{stem}.runtimeconfig.json")]
+    parts = [name for name in siblings if RUNTIME_LIBRARY_NAME.fullmatch(name.lower())]
+    libraries = [name for name in siblings if name.lower().endswith(".dll") and name not in parts]
+    assemblies = [name for name in libraries[:_MAX_OPENED] if is_assembly(name)]
+    return (
+        *_describe_files(manifests, "a manifest for the .NET runtime"),
+        *_describe_files(parts, "a part of the .NET runtime"),
+        *_describe_files(assemblies, "an assembly for the .NET runtime"),
+    )
+
+
+def _describe_files(names: list[str], description: str) -> Iterator[str]:
+    """Yield a sentence that lists the first few of the files next to a program, or nothing if there are none."""
+    if names:
+        more = f" and {len(names) - _MAX_LISTED} more" if len(names) > _MAX_LISTED else ""
+        lie = "lies" if len(names) == 1 else "lie"
+        yield f"{', '.join(names[:_MAX_LISTED])}{more} {lie} next to it: {description}, which is not part of this file"
+
 
 BUNDLE: Final = hashlib.sha256(b".net core bundle\n").digest()
 """Occurs in every .NET host. The eight bytes before it hold the offset of the bundle, or zero if there is none."""

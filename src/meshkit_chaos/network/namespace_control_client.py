@@ -1,4 +1,4 @@
-"""The client for an isolated network: start its process, change and query its links, and reach its members.
+"""The client for an isolated network, and the check of whether this machine can create one.
 
 Any process that knows the control socket's directory can use it: the runner, its watchdog or a later ``recover``. A request
 that is not answered within three seconds is an error. Members are observed through a socket inside their own namespace, so that
@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import os
+import shutil
 import socket
 import subprocess
 import sys
+import tempfile
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -20,12 +22,12 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.network import control_socket_messages as messages
 from meshkit_chaos.network import enter
-from meshkit_chaos.network.isolated_subnet_addresses import hosts_file
+from meshkit_chaos.network.control_socket_messages import SwitchReady, hosts_file
 from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch
 from meshkit_chaos.network.tcp_connection_opener import connect
 from meshkit_chaos.scenario.environment_file_model import NetworkSettings
@@ -259,3 +261,39 @@ async def _read_when_ready(descriptor: int, read: Callable[[], T], within_s: flo
     finally:
         loop.remove_reader(descriptor)
     return read()
+
+
+_TRIAL: Final = {"trial": "10.0.0.1"}
+_EXIT_TIMEOUT_S: Final = 5.0
+
+
+def require_network_support(network: NetworkSettings) -> SwitchReady:
+    """Create and remove an isolated network with one member. Raises CannotRun with the reason and a hint on failure."""
+    return asyncio.run(_create_trial_network(network))
+
+
+async def _create_trial_network(network: NetworkSettings) -> SwitchReady:
+    """Start and stop a throwaway isolated network, to test that this machine supports one. Raises CannotRun on failure.
+
+    Its process removes its own directory, so that none is left if this process is killed meanwhile.
+    """
+    folder = tempfile.mkdtemp(prefix="meshkit-chaos-trial-")
+    try:
+        process, ready = await IsolatedNetwork(Path(folder), _TRIAL).start(network, variables={}, tied=True)
+        _stop_trial_process(process)
+    except EnvironmentProblem as error:
+        raise CannotRun(f"{error.message}; {error.hint}" if error.hint else error.message) from None
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
+    return ready
+
+
+def _stop_trial_process(process: subprocess.Popen[bytes]) -> None:
+    """Stop the process of a throwaway test network by closing its stdin, and kill it if it does not exit."""
+    assert process.stdin is not None
+    process.stdin.close()
+    try:
+        process.wait(timeout=_EXIT_TIMEOUT_S)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        process.wait()

@@ -16,9 +16,16 @@ from typing import Any, Final
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.faults import PacketCounts, Shape, Unshape, beyond_netem
-from meshkit_chaos.network.isolated_subnet_addresses import PREFIX_LENGTH, pack_address
-from meshkit_chaos.network.namespace_and_tun_syscalls import CLONE_NEWNET, OWN_NETWORK, enter_namespace, unshare_namespace
-from meshkit_chaos.network.namespaces import DEVICE, MULTICAST_SUBNET, allow_low_ports
+from meshkit_chaos.network.control_socket_messages import PREFIX_LENGTH, pack_address
+from meshkit_chaos.network.namespaces import (
+    CLONE_NEWNET,
+    DEVICE,
+    MULTICAST_SUBNET,
+    OWN_NETWORK,
+    allow_low_ports,
+    enter_namespace,
+    unshare_namespace,
+)
 from meshkit_chaos.network.netem_settings import Netem, PacketClass, filter_keys, settings_by_class
 from meshkit_chaos.network.per_packet_impairment import LONGEST_QUEUE_NS
 

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.network.ipv4_packet_inspection import destination, is_multicast_or_broadcast
-from meshkit_chaos.network.isolated_subnet_addresses import pack_address
+from meshkit_chaos.network.control_socket_messages import pack_address
+from meshkit_chaos.network.per_packet_impairment import destination, is_multicast_or_broadcast
 from meshkit_chaos.network.userspace_link_shaping import Fabric
 
 _BATCH: Final = 64

@@ -13,8 +13,14 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from meshkit_chaos.faults import LinkPolicy, PacketCounts, Shape, Unshape
-from meshkit_chaos.network.ipv4_packet_inspection import NO_PORTS, PortPair
-from meshkit_chaos.network.per_packet_impairment import LinkImpairment, PacketCounter, RandomSource, SharedRate
+from meshkit_chaos.network.per_packet_impairment import (
+    NO_PORTS,
+    LinkImpairment,
+    PacketCounter,
+    PortPair,
+    RandomSource,
+    SharedRate,
+)
 
 Link = tuple[str, str]
 """A sender and a receiver."""

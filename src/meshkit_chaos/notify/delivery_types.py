@@ -13,7 +13,7 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.notify.sparkline import Message
 from meshkit_chaos.slo import Duration
 
 Occasion = Literal[

@@ -18,18 +18,24 @@ from msgspec import structs
 
 from meshkit_chaos.history.data_model import HistoryReader, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
-from meshkit_chaos.notify.all_clusters_recovered_check import are_other_clusters_clean, are_other_environments_clean
+from meshkit_chaos.notify.all_clusters_recovered_check import (
+    Storm,
+    are_other_clusters_clean,
+    are_other_environments_clean,
+    belongs_to_storm,
+    find_cluster_failures,
+    group_into_storms,
+    have_all_clusters_reported,
+    load_earliest_cluster,
+)
 from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import FailureStatus, NotifyAction, Occasion, Ticket
-from meshkit_chaos.notify.failing_clusters import find_cluster_failures, have_all_clusters_reported, load_earliest_cluster
 from meshkit_chaos.notify.failure_branch_grouping import (
     OTHER_BRANCHES,
     format_branch_suffix,
     is_default_branch,
     is_thread_on_branch,
 )
-from meshkit_chaos.notify.failure_commands import FreshClone
-from meshkit_chaos.notify.failure_grouping import Storm, belongs_to_storm, group_into_storms
 from meshkit_chaos.notify.failure_messages import (
     CauseDetails,
     RecoveryDetails,
@@ -41,8 +47,7 @@ from meshkit_chaos.notify.failure_messages import (
     format_cause_name,
 )
 from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause, short_hash
-from meshkit_chaos.notify.message_content import Message
-from meshkit_chaos.notify.message_part_builders import list_owners
+from meshkit_chaos.notify.message_part_builders import FreshClone, list_owners
 from meshkit_chaos.notify.message_threads import Thread
 from meshkit_chaos.notify.recurring_failure_history import (
     CauseHistory,
@@ -56,6 +61,7 @@ from meshkit_chaos.notify.recurring_failure_history import (
 )
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_reply_route, explain_route
 from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.notify.sparkline import Message
 from meshkit_chaos.notify.ticket_lifecycle import format_passes
 from meshkit_chaos.slo import Duration
 

@@ -9,13 +9,13 @@ from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.notify.failure_branch_grouping import format_branch_suffix
-from meshkit_chaos.notify.failure_commands import FreshClone, build_repro_command, list_ticket_commands
 from meshkit_chaos.notify.failure_signature import KIND_LABELS, UNPROVEN_KINDS, Cause
-from meshkit_chaos.notify.message_content import Message, Point, Section, Tone
 from meshkit_chaos.notify.message_part_builders import (
+    FreshClone,
     abbreviate_commit,
     build_facts,
     build_links,
+    build_repro_command,
     build_trend,
     clearest_run,
     clip_line,
@@ -25,6 +25,7 @@ from meshkit_chaos.notify.message_part_builders import (
     describe_result,
     list_clusters,
     list_owners,
+    list_ticket_commands,
 )
 from meshkit_chaos.notify.recurring_failure_history import (
     CauseHistory,
@@ -36,6 +37,7 @@ from meshkit_chaos.notify.recurring_failure_history import (
 )
 from meshkit_chaos.notify.route_matching import severity_rank
 from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.notify.sparkline import Message, Point, Section, Tone
 from meshkit_chaos.text_formatting import format_count, format_duration, format_list
 
 

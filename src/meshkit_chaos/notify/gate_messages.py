@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from meshkit_chaos.clock import format_utc_minute
 from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, Decision, Item, OverrideUse
 from meshkit_chaos.gate.override_data_model import Override
-from meshkit_chaos.notify.message_content import Link, Message, Point, Section
 from meshkit_chaos.notify.message_part_builders import abbreviate_commit, build_facts, ci_links, clip_line, fill_url_template
 from meshkit_chaos.notify.nightly_and_environment_messages import dashboard_links
 from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.notify.sparkline import Link, Message, Point, Section
 from meshkit_chaos.report.gate_wording import format_labels, item_name, overrides_to_list, sort_items
 from meshkit_chaos.text_formatting import format_count, format_list
 

@@ -25,12 +25,12 @@ from meshkit_chaos.notify.gate_messages import (
     build_override_expiring_message,
     build_override_used_message,
 )
-from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.notify.message_part_builders import list_owners
 from meshkit_chaos.notify.message_threads import Thread, group_threads
 from meshkit_chaos.notify.recurring_failure_history import find_renames
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_reply_route, explain_route
 from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.notify.sparkline import Message
 
 RELEASE_LINE_KEYS = ("version", "branch")
 """The subject labels that identify a release line. Each line has one gate thread for its newest build."""

@@ -1,4 +1,4 @@
-"""The thresholds of the routes file for grouping, reminders and closing tickets."""
+"""The settings that channels need too: scenario owners, and the thresholds for grouping, reminders and tickets."""
 
 from __future__ import annotations
 
@@ -29,3 +29,14 @@ class NotifyRules(Struct, frozen=True, kw_only=True):
     flapping_after: int = 2
     unproven_after: int = 3
     expiring_within: Duration = Duration(3 * _DAY)
+
+
+class Owner(Struct, frozen=True, kw_only=True):
+    """A person or team that scenarios name in ``owner:``, with its account in each channel (empty if it has none)."""
+
+    name: str
+    slack: str = ""
+    github: str = ""
+    jira: str = ""
+    email: str = ""
+    teams: str = ""

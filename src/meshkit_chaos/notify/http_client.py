@@ -27,7 +27,7 @@ from msgspec import Struct
 
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.metric_collection.proxy_aware_http_client import PROXY_HINT, RequestTrace, create_outgoing_client
 from meshkit_chaos.network.member_http_clients import tls_context
 from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach

@@ -17,11 +17,11 @@ from meshkit_chaos.history.data_model import HistoryReader, PastInvocation
 from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion, Ticket
 from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.message_content import Message
 from meshkit_chaos.notify.message_threads import Thread, get_thread, group_threads
 from meshkit_chaos.notify.nightly_and_environment_messages import build_nightly_missing_message, build_nightly_resumed_message
 from meshkit_chaos.notify.route_matching import RoutedEvent, explain_route
 from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.notify.sparkline import Message
 from meshkit_chaos.text_formatting import format_list
 
 

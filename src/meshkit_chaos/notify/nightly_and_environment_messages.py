@@ -14,7 +14,6 @@ from meshkit_chaos.history.data_model import PastInvocation, PastScenario
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.message_content import Link, Message, Point, Section
 from meshkit_chaos.notify.message_part_builders import (
     VERDICT_TONES,
     abbreviate_commit,
@@ -27,11 +26,11 @@ from meshkit_chaos.notify.message_part_builders import (
     list_clusters,
     list_owners,
 )
-from meshkit_chaos.notify.missing_jobs import describe_missing, find_missing_jobs
-from meshkit_chaos.notify.project_jobs import NO_JOBS, Job, ProjectJobs
+from meshkit_chaos.notify.missing_jobs import NO_JOBS, Job, ProjectJobs, describe_missing, find_missing_jobs
 from meshkit_chaos.notify.recurring_failure_history import causes_of, find_later_pass
 from meshkit_chaos.notify.route_matching import severity_rank
 from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.notify.sparkline import Link, Message, Point, Section
 from meshkit_chaos.report.shared_labels_and_formats import VERDICT_LABELS, count_verdicts
 from meshkit_chaos.text_formatting import format_count, format_list
 

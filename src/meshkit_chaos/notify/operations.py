@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_override_decisions
-from meshkit_chaos.history.current_project import detect_project
-from meshkit_chaos.history.project_store_opener import open_history
+from meshkit_chaos.history.project_identity_and_namespaces import detect_project
 from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.storage_url_opener import open_history
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify.outbox import Outbox, OutboxRow
-from meshkit_chaos.notify.pending_message_delivery import earlier_rejections, send_pending, store_delivery_records
+from meshkit_chaos.notify.outbox_workers import earlier_rejections, send_pending, store_delivery_records
 from meshkit_chaos.notify.result_import_and_enqueue import EnqueueResult
 from meshkit_chaos.notify.routes_file import RoutesFile, read_routes
 from meshkit_chaos.notify.trigger_event_builders import (

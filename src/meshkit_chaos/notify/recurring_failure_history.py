@@ -29,7 +29,7 @@ from meshkit_chaos.history.timeline import (
 )
 from meshkit_chaos.notify.failure_branch_grouping import OTHER_BRANCHES, is_default_branch, is_release_branch, tracked_branch
 from meshkit_chaos.notify.failure_signature import UNPROVEN_KINDS, Cause, CauseKind
-from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
+from meshkit_chaos.notify.missing_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.slo import Duration
 
 BRANCH_RESULT_LIMIT: Final = 40

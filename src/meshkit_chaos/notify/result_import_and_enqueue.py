@@ -14,8 +14,7 @@ from sqlalchemy.engine import Connection
 
 from meshkit_chaos.history.bundle_evaluation import EvaluatedBundle
 from meshkit_chaos.history.data_model import HistoryReader, InvocationResults, PastInvocation
-from meshkit_chaos.history.index_reader import load_invocation
-from meshkit_chaos.history.lazy_run_loader import LazyReader
+from meshkit_chaos.history.index_reader import LazyReader, load_invocation
 from meshkit_chaos.history.result_import_and_storage import History, index_record
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
 from meshkit_chaos.notify.outbox import THREAD_MAX_AGE, DatabaseClock, enqueue, load_deliveries, lock_outbox

@@ -19,18 +19,17 @@ from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.history.timeline import AncestryCheck, branch_of, branch_spellings, is_same_commit, unknown_ancestry
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Occasion, Ticket
 from meshkit_chaos.notify.failure_branch_grouping import format_branch_suffix
-from meshkit_chaos.notify.failure_commands import COMPLETE_CLONE, FreshClone
 from meshkit_chaos.notify.failure_decisions import ChannelContext, decide_causes
 from meshkit_chaos.notify.failure_signature import Cause, short_hash
-from meshkit_chaos.notify.message_part_builders import list_owners
+from meshkit_chaos.notify.message_part_builders import COMPLETE_CLONE, FreshClone, list_owners
 from meshkit_chaos.notify.message_threads import Thread, group_threads, has_open_thread
+from meshkit_chaos.notify.missing_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.notify.nightly_and_environment_messages import (
     NightResults,
     build_clean_again_message,
     build_dirty_message,
     build_summary_message,
 )
-from meshkit_chaos.notify.project_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.notify.recurring_failure_history import (
     apply_renames,
     find_occurrences,

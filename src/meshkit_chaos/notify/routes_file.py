@@ -13,12 +13,11 @@ from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.input_files import build_document_error, read_document
 from meshkit_chaos.logs import add_redactor, logger
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.routes_loader import load_routing
 from meshkit_chaos.notify.routing_config_model import Routing
-from meshkit_chaos.notify.sender_protocol import Sender
-from meshkit_chaos.notify.sender_result_checks import call_channel
+from meshkit_chaos.notify.sender_protocol import Sender, call_channel
 from meshkit_chaos.project.lookup import current_project
 
 

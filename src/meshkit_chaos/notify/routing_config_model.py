@@ -9,8 +9,7 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import Occasion
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
-from meshkit_chaos.notify.scenario_owner_handles import Owner
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules, Owner
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 
 

@@ -28,8 +28,7 @@ from meshkit_chaos.notify.delivery_types import (
     SendOutcome,
     Ticket,
 )
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
-from meshkit_chaos.notify.scenario_owner_handles import Owner
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules, Owner
 from meshkit_chaos.notify.sender_protocol import AmbiguityPolicy, RateLimit, RequestPreview
 from meshkit_chaos.notify.ticket_lifecycle import TicketStep, TrackerTicket, choose_ticket_step
 from meshkit_chaos.notify.ticket_text import (

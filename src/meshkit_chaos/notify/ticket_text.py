@@ -15,8 +15,7 @@ from typing import Final, Literal
 from msgspec import Struct, structs
 
 from meshkit_chaos.notify.delivery_types import NotifyAction
-from meshkit_chaos.notify.message_content import Message, Section
-from meshkit_chaos.notify.sparkline import sparkline
+from meshkit_chaos.notify.sparkline import Message, Section, sparkline
 from meshkit_chaos.notify.ticket_lifecycle import TicketStep, TrackerTicket
 from meshkit_chaos.report.text_escaping import one_line, truncate
 

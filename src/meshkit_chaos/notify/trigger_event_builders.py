@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import posixpath
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
@@ -10,6 +11,7 @@ from pathlib import Path
 
 from msgspec import structs
 
+from meshkit_chaos.campaign.scenario_selection import select_scenarios
 from meshkit_chaos.errors import ChaosError, UsageError
 from meshkit_chaos.execution.report_file_writer import render_reports
 from meshkit_chaos.gate.commit_name_resolution import build_ancestry_check, full_hash
@@ -21,24 +23,75 @@ from meshkit_chaos.git import directory_in_repository, read_committed_file
 from meshkit_chaos.history.data_model import HistoryReader, InvocationResults, PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.history.result_grouping_by_cluster import cluster_of
 from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.scenario_renames import HistorySeenFrom, seen_from
 from meshkit_chaos.history.timeline import commit_hash_of
-from meshkit_chaos.history.working_directory_view import HistorySeenFrom, seen_from
-from meshkit_chaos.input_files import OVERRIDES
+from meshkit_chaos.input_files import OVERRIDES, SCENARIOS, read_document
 from meshkit_chaos.logs import logger
 from meshkit_chaos.notify import gate_notification_decisions as gate
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
-from meshkit_chaos.notify.failure_commands import COMPLETE_CLONE, FreshClone
+from meshkit_chaos.notify.message_part_builders import COMPLETE_CLONE, FreshClone
+from meshkit_chaos.notify.missing_jobs import NO_JOBS, ProjectJobs
 from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly, describe_nightly_status
-from meshkit_chaos.notify.pending_message_delivery import store_delivery_records
-from meshkit_chaos.notify.project_jobs import NO_JOBS
-from meshkit_chaos.notify.project_jobs_loader import load_project_jobs
+from meshkit_chaos.notify.outbox_workers import store_delivery_records
 from meshkit_chaos.notify.result_import_and_enqueue import Decider, DeciderFactory, EnqueueResult, enqueue_for_stored
 from meshkit_chaos.notify.result_import_and_enqueue import enqueue_notifications as enqueue_decided
 from meshkit_chaos.notify.result_notification_decisions import decide_notifications, group_by_summary
 from meshkit_chaos.notify.routes_file import RoutesFile
 from meshkit_chaos.notify.routing_config_model import Routing
-from meshkit_chaos.project.lookup import current_project, project_or_defaults
-from meshkit_chaos.project.settings import is_remote
+from meshkit_chaos.project.lookup import current_project, find_project, project_or_defaults
+from meshkit_chaos.project.settings import ProjectSettings, is_file_name, is_remote
+from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+
+
+def load_project_jobs(commit: str) -> ProjectJobs:
+    """Return the jobs that a tested commit lists, because a release branch may run other jobs than the default branch.
+
+    The working tree is read if it is a checkout of that commit, or if the commit's project file cannot be read.
+    """
+    project = project_or_defaults()
+    if not project.found:
+        return NO_JOBS
+    ref = full_hash(commit, Path())
+    if not ref or ref == full_hash("HEAD", Path()):
+        return _list_jobs(project, None)
+    try:
+        tested = find_project(Path(), ref)
+        return _list_jobs(tested, ref) if tested.found else NO_JOBS
+    except ChaosError:
+        return _list_jobs(project, None)
+
+
+def _list_jobs(project: ProjectSettings, ref: str | None) -> ProjectJobs:
+    """Return a project's jobs. A listed file that does not load still counts, because its results are missing."""
+    files: dict[str, str] = {}
+    scenarios: dict[str, frozenset[str]] = {}
+    for name in map(posixpath.normpath, project.scenarios):
+        data = _read(project.folder, name, ref)
+        loaded = load_scenarios(data, path=name).value if data else None
+        if loaded is None:
+            if data or project.scenarios != (SCENARIOS,):
+                files[name] = ""
+        elif selected := select_scenarios(loaded.scenarios, patterns=(), tags=project.tags):
+            scenarios[name] = frozenset(one.id for one in selected)
+            files[name] = posixpath.join(posixpath.dirname(name), loaded.environment) if loaded.environment else ""
+    return ProjectJobs(
+        files=files,
+        scenarios=scenarios,
+        environments=tuple(map(posixpath.normpath, project.environments)),
+        clusters=tuple(one.id for one in project.clusters),
+        cluster_files={
+            one.id: posixpath.normpath(one.environment) for one in project.clusters if is_file_name(one.environment)
+        },
+        directory=directory_in_repository(project.folder),
+    )
+
+
+def _read(folder: Path, name: str, ref: str | None) -> bytes | None:
+    """Return a file's content at a commit or in the working tree, or None if it cannot be read."""
+    try:
+        return read_committed_file(folder, ref, f"./{name}") if ref else read_document(folder / name)
+    except ChaosError:
+        return None
 
 
 @dataclass(frozen=True, slots=True)

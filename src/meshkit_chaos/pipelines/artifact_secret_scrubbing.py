@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.campaign.result_loader import Results, read_results
-from meshkit_chaos.durable_files import write_derived
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.execution.report_file_writer import write_reports
 from meshkit_chaos.logs import logger
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, SAMPLES
+from meshkit_chaos.scratch import write_derived
 
 QUARANTINE_SUFFIX: Final = ".leaked"
 

@@ -1,4 +1,4 @@
-"""Check a user's pipeline file for mistakes that let it succeed despite a failure.
+"""Check one pipeline file for mistakes that hide a failure, lose results or run untrusted code.
 
 Each problem has a line, a column, a rule and a suggested fix. Only the file itself is inspected, so a call of ``meshkit-chaos``
 inside a Makefile is not detected.
@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from fnmatch import fnmatchcase
 from typing import Final
 
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.pipelines.artifact_name_reuse_check import reused_artifact_names
 from meshkit_chaos.pipelines.gate_integrity_checks import find_ineffective_gates
 from meshkit_chaos.pipelines.job_classification import (
     ALWAYS,
@@ -23,8 +23,11 @@ from meshkit_chaos.pipelines.job_classification import (
     RUN_COMMANDS,
     always_runs,
     calls_of,
+    file_name,
+    find_tool_calls,
     has_critical_call,
     is_gate,
+    is_plain_command,
     node_position,
     only_exports_dashboard,
     position_in_script,
@@ -32,12 +35,85 @@ from meshkit_chaos.pipelines.job_classification import (
     runs_command,
     sends_notifications,
     tool_calls,
+    transitive_needs,
 )
-from meshkit_chaos.pipelines.lost_result_checks import find_lost_results
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep, scalar_text
+from meshkit_chaos.pipelines.platforms.github_actions import UPLOAD_PAGES
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.script_injection_checks import find_script_injections
-from meshkit_chaos.pipelines.tool_calls import find_tool_calls, is_plain_command
+
+_ATTEMPT: Final = re.compile(r"attempt", re.IGNORECASE)
+
+
+def reused_artifact_names(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find CI artifacts that a rerun of a job cannot publish again, because their name lacks the attempt number."""
+    platform = PLATFORMS[definition.platform]
+    for job in definition.jobs:
+        if not any(tool_calls(step) for step in job.steps):
+            continue
+        for step in job.steps:
+            name = _single_use_artifact_name(step)
+            if name is None or _ATTEMPT.search(name):
+                continue
+            if hint := platform.unique_artifact_hint(definition, job, step, name):
+                message = f"a rerun cannot publish the artifact {name} again"
+                yield problem_at(definition, node_position(step.node), "name-used-twice", message, hint)
+
+
+def _single_use_artifact_name(step: PipelineStep) -> str | None:
+    """Return the name of the artifact that a step publishes, or None if it publishes none or may overwrite it."""
+    uses, task = step.text("uses"), step.text("task")
+    if uses.startswith("actions/upload-artifact@"):
+        return None if step.text("with", "overwrite") == "true" else step.text("with", "name") or "artifact"
+    if uses.startswith(UPLOAD_PAGES):
+        return step.text("with", "name") or "github-pages"
+    if step.child("publish") is not None:
+        return step.text("artifact") or "artifact"
+    if task.startswith("PublishPipelineArtifact@"):
+        return step.text("inputs", "artifact") or step.text("inputs", "artifactName") or "artifact"
+    return None
+
+
+def find_lost_results(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find uploaded results that no report job waits for, or downloads from every attempt."""
+    reports = [job for job in definition.jobs if runs_command(job, "ci report")]
+    for job in definition.jobs:
+        if not reports and file_name(definition.path) == "chaos-nightly.yml" and runs_command(job, "ci run"):
+            hint = f"restore the job with `meshkit-chaos pipelines init {definition.platform} --force`"
+            yield problem_at(definition, job.position, "missing-results-tolerated", "no job runs `ci report`", hint)
+        if not reports or job in reports or not runs_command(job, "ci run"):
+            continue
+        later = [one for one in reports if job.id in transitive_needs(definition, one)]
+        for step in job.steps:
+            if not step.text("uses").startswith("actions/upload-artifact@") or "chaos-results" not in step.text("with", "path"):
+                continue
+            names = [re.sub(r"\$\{\{.*?\}\}", number, step.text("with", "name")) for number in "12"]
+            if not later:
+                message, hint = f"{reports[0].id} does not wait for the results of {job.id}", f"add `{job.id}` to its `needs`"
+                yield problem_at(definition, reports[0].position, "missing-results-tolerated", message, hint)
+            elif not all(any(_downloads(one, name) for one in later) for name in names):
+                message = f"{later[0].id} does not download this artifact from every attempt"
+                hint = "start its name with `chaos-results-`, and download it with `pattern: chaos-results-*`"
+                yield problem_at(definition, node_position(step.node), "missing-results-tolerated", message, hint)
+
+
+def _downloads(job: Job, artifact: str) -> bool:
+    """Return whether a job downloads an artifact with a name or a pattern that is the same in every attempt."""
+    steps = (step for step in job.steps if step.text("uses").startswith("actions/download-artifact@"))
+    return any(fnmatchcase(artifact, step.text("with", "name") or step.text("with", "pattern") or "*") for step in steps)
+
+
+def find_script_injections(definition: PipelineDefinition) -> Iterator[Problem]:
+    """Find CI expressions that interpolate untrusted values into a step's script."""
+    for script in (script for step in definition.steps() for script in step.scripts):
+        for found in PLATFORMS[definition.platform].untrusted_value.finditer(scalar_text(script)):
+            yield problem_at(
+                definition,
+                position_in_script(definition, script, found[0]),
+                "script-injection",
+                f"{found[0]} is interpolated into a script",
+                'pass it to the step under `env:`, and write "$NAME" in the script',
+            )
+
 
 _ONLY_AFTER_SUCCESS: Final = re.compile(r"&&\s*(?:success\(\)|!\s*failure\(\)|job\.status\s*==\s*'success')")
 _UPLOAD_STEPS: Final = ("actions/upload-artifact", "PublishPipelineArtifact", "PublishBuildArtifacts", "PublishTestResults")

@@ -1,4 +1,4 @@
-"""Classify pipeline jobs by how they use ``meshkit-chaos``, and locate problems in the pipeline file.
+"""Find the calls of ``meshkit-chaos`` in a pipeline, classify its jobs by them, and locate problems in the file.
 
 A job may run scenarios, check the gate, send notifications or export the dashboard. Only the file itself is inspected, so a
 command inside a Makefile is not detected.
@@ -8,14 +8,69 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.pipelines.lint_rule_catalogue import RULES
 from meshkit_chaos.pipelines.parsed_workflow_model import Job, PipelineDefinition, PipelineStep, scalar_text
-from meshkit_chaos.pipelines.tool_calls import ToolCall, find_tool_calls
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
+
+COMMANDS: Final = (
+    *("bisect", "calibrate", "check-history", "ci", "comment", "compare", "dashboard", "demo", "doctor", "env"),
+    *("export-history", "gate", "history", "init", "judge", "lint", "list", "mutate", "native", "new", "notify", "pipelines"),
+    *("plan", "recover", "report", "rule", "run", "schema", "shrink", "test", "worst"),
+)
+"""The top-level commands. Without one of them, the name is not a call, as in an install command."""
+_PROGRAM: Final = r"(?:meshkit-chaos|python[\d.]* (?:-\w+ )*-m meshkit_chaos)"
+_CALL: Final = re.compile(
+    rf"\b{_PROGRAM}[\"']?(?:[ \t]+(?:-[qv]+|--quiet|--verbose))*[ \t]+(?=(?P<words>(?:{'|'.join(COMMANDS)})(?![\w-]).*))"
+)
+_WORD: Final = r"""(?:"(?:\\.|[^"\\])*+"|'[^']*+'|\$\{\{.*?\}\}|\$\([^()\n]*+\)|\\.|[^\s"'\\;&|()<`])++"""
+_PLAIN_COMMAND: Final = re.compile(rf"(?:exec +)?(?:[\w$.{{}}~/-]*/)?{_PROGRAM}(?:[ \t]+{_WORD})*+")
+_COMMENT_LINE: Final = re.compile(r"^[ \t]*#.*", re.MULTILINE)
+_CRITICAL_COMMANDS: Final = re.compile(
+    r"(?:run|compare|judge|report|test|lint|plan|recover|gate (?:check|self-test)|native (?:build|verify)"
+    r"|pipelines (?:publish|check)|history (?:import|push|pull|verify)|notify (?:send|flush|watch|test|lint)"
+    r"|ci (?:run|check|compare|recover|report|gate|notify|watch))\b"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ToolCall:
+    """One call of ``meshkit-chaos``. ``words`` is the rest of its line from the command on, such as ``ci run --native``."""
+
+    words: str
+
+    @property
+    def is_critical(self) -> bool:
+        """Whether this is a command whose failure must fail the job, such as ``run`` or ``gate check``."""
+        return _CRITICAL_COMMANDS.match(self.words) is not None
+
+    def option_values(self, option: str) -> list[str]:
+        """Return each value of an option, without quotes. Variables and CI expressions are not expanded."""
+        return [re.sub("[\"']", "", found) for found in re.findall(rf"{re.escape(option)}[= ]({_WORD})", self.words)]
+
+    def is_command(self, *commands: str) -> bool:
+        """Return whether this call runs one of the commands, and does not only print its help."""
+        asks_for_help = not {"--help", "-h"}.isdisjoint(self.words.split())
+        return not asks_for_help and any(re.match(rf"{re.escape(command)}\b", self.words) for command in commands)
+
+
+def find_tool_calls(script: str) -> tuple[ToolCall, ...]:
+    """Return every place where a script names a ``meshkit-chaos`` command, except in comment lines."""
+    return tuple(ToolCall(" ".join(found["words"].partition(" #")[0].split())) for found in _CALL.finditer(_code(script)))
+
+
+def is_plain_command(script: str) -> bool:
+    """Return whether a script is only one call with its arguments, so that the script exits with the call's exit code."""
+    return len(find_tool_calls(script)) == 1 and _PLAIN_COMMAND.fullmatch(_code(script)) is not None
+
+
+def _code(script: str) -> str:
+    """Return a script without comment lines, and with continued lines joined."""
+    return _COMMENT_LINE.sub("", script).replace("\\\n", " ").strip()
+
 
 ALWAYS: Final = re.compile(r"\balways\(\)")
 EVEN_AFTER_FAILURE: Final = re.compile(r"\balways\(\)|!\s*cancelled\(\)|\bsucceededOrFailed\(\)")

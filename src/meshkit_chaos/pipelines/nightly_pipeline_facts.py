@@ -12,6 +12,7 @@ from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.gate.nightly_due_times import load_time_zone
 from meshkit_chaos.pipelines.job_classification import (
     RUN_COMMANDS,
+    ToolCall,
     calls_of,
     file_name,
     nested_entries,
@@ -23,7 +24,6 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
     scalar_text,
 )
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.tool_calls import ToolCall
 
 
 @dataclass(frozen=True, slots=True)

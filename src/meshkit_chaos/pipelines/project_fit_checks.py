@@ -31,8 +31,7 @@ from meshkit_chaos.pipelines.parsed_workflow_model import (
 from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.pipelines.policy_fit_checks import warning_at_key
 from meshkit_chaos.pipelines.settings import PipelineSettings
-from meshkit_chaos.pipelines.setup.repository_settings import nightly_environments
-from meshkit_chaos.pipelines.setup.required_secret_variables import load_environment_secrets, load_route_secrets
+from meshkit_chaos.pipelines.setup.repository_settings import load_environment_secrets, load_route_secrets, nightly_environments
 from meshkit_chaos.pipelines.setup.unmet_environment_requirements import describe_command_count
 from meshkit_chaos.project.settings import PROJECT_FILE, ProjectSettings
 from meshkit_chaos.text_formatting import format_list

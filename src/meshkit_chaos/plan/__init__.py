@@ -13,11 +13,11 @@ from meshkit_chaos.plan.graph_node_types import (
     RevertNode,
     UntilNode,
 )
-from meshkit_chaos.plan.member_placement import Placement
 from meshkit_chaos.plan.planner import STEADY_STATE_TIMEOUT, capabilities_of, make_plan
 from meshkit_chaos.plan.seeded_injection_offset import seed_of_night, seeded_injection_offset
 from meshkit_chaos.plan.step_compiler import compile_steps, fault_steps, seeded_jitter
 from meshkit_chaos.plan.target_selection import (
+    Placement,
     blast_limit,
     candidates_of,
     choose_targets,
@@ -26,7 +26,7 @@ from meshkit_chaos.plan.target_selection import (
     names_in_parameters,
     requested_target_count,
 )
-from meshkit_chaos.scenario.injection_to_slo_mapping import injections_evaluated_by, step_of
+from meshkit_chaos.scenario.model import injections_evaluated_by, step_of
 
 __all__ = [
     "STEADY_STATE_TIMEOUT",

@@ -25,9 +25,7 @@ from meshkit_chaos.plan.target_selection import blast_limit, candidates_of, excl
 from meshkit_chaos.plan.upgrade_steps import find_upgrade_rejections
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual, kind_of
-from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
-from meshkit_chaos.scenario.model import STEP_TARGET, FaultStep, Scenario
-from meshkit_chaos.scenario.step_count import MAX_STEPS, count_expanded_steps
+from meshkit_chaos.scenario.model import MAX_STEPS, STEP_TARGET, FaultStep, PlanRejection, Scenario, count_expanded_steps
 from meshkit_chaos.slo import Duration, Ratio
 from meshkit_chaos.slo.probe import ReadyCheck
 

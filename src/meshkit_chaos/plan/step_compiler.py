@@ -18,7 +18,6 @@ from meshkit_chaos.faults import CATALOGUE, Fault
 from meshkit_chaos.faults.upgrade import BY_CONTROLLER, ROLLOUT, UPGRADE, target_version
 from meshkit_chaos.plan.graph_node_types import AdjustNode, HoldNode, InjectNode, Node, RevertNode, UntilNode
 from meshkit_chaos.plan.target_selection import candidates_of, choose_targets, requested_target_count
-from meshkit_chaos.scenario.injection_to_slo_mapping import step_of
 from meshkit_chaos.scenario.model import (
     FaultStep,
     ParallelStep,
@@ -28,6 +27,7 @@ from meshkit_chaos.scenario.model import (
     Target,
     UntilStep,
     WaitStep,
+    step_of,
 )
 from meshkit_chaos.slo import Duration
 

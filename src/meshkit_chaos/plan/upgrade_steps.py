@@ -11,9 +11,8 @@ from meshkit_chaos.plan.graph_node_types import InjectNode, Node
 from meshkit_chaos.plan.step_compiler import fault_steps
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
-from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
-from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.upgrade_settings import UNCHANGED
+from meshkit_chaos.scenario.metrics_server_settings import UNCHANGED
+from meshkit_chaos.scenario.model import PlanRejection, Scenario
 from meshkit_chaos.slo import Duration
 
 UPGRADE_RISK: Final = "the new version may convert the members' data, after which the old version cannot be restored"

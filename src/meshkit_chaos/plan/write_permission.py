@@ -1,15 +1,51 @@
-"""Finds the workloads and checks that change a system's data, and therefore need ``--allow-writes``."""
+"""Find what needs the user's permission: cordoning nodes, destroying data, and writing to the system."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 from msgspec import Struct, structs
 
+from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.faults import CATALOGUE, LeverName
+from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
+from meshkit_chaos.plan.step_compiler import fault_steps
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Indicator
 from meshkit_chaos.slo.probe import ActiveCheck, HttpCheck
+
+CORDON_RISK: Final = "a cordon also keeps the new pods of other workloads from being scheduled on the node"
+
+
+def find_cordoning_scenarios(scenarios: Iterable[Scenario]) -> list[str]:
+    return [
+        scenario.id
+        for scenario in scenarios
+        if any(step.fault in CATALOGUE and CATALOGUE[step.fault].drains for step in fault_steps(scenario.steps))
+    ]
+
+
+def require_cordon_permission(scenarios: Iterable[Scenario], *, allowed: bool) -> None:
+    """Raise CannotRun if a scenario cordons nodes and the user has not allowed that."""
+    if not allowed and (names := find_cordoning_scenarios(scenarios)):
+        raise CannotRun(f"{', '.join(names)} would cordon nodes", hint=f"add --allow-cordon; {CORDON_RISK}")
+
+
+def destructive_actions(scenario: Scenario) -> dict[LeverName, str]:
+    """Return the actions of a scenario that destroy data, each with the name of its fault."""
+    faults = (CATALOGUE[step.fault] for step in fault_steps(scenario.steps) if step.fault in CATALOGUE)
+    return {action: fault.kind for fault in faults for action in fault.pulls if action in DESTRUCTIVE_CONDITIONS}
+
+
+def reject_data_destruction(scenario: Scenario, environment_id: str) -> None:
+    """Raise CannotRun if the scenario would destroy data in this persistent environment."""
+    if faults := " and ".join(destructive_actions(scenario).values()):
+        raise CannotRun(
+            f"scenario {scenario.id} cannot run in the persistent environment {environment_id}, because {faults} would "
+            "destroy its data; pass the environment's file to --env, so that the run deploys its own members"
+        )
 
 
 def find_writers(scenarios: Iterable[Scenario], environment: EnvironmentDescription) -> list[str]:

@@ -10,7 +10,7 @@ from typing import Final
 
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.git import git_output
-from meshkit_chaos.scenario.upgrade_settings import LAST_RELEASE
+from meshkit_chaos.scenario.metrics_server_settings import LAST_RELEASE
 
 _VERSION: Final = re.compile(r"[vV]?\d+(\.\d+)*(\.post\d+|\+[\w.]+)?")
 _DATE: Final = re.compile(r"[vV]?20\d\d")

@@ -1,7 +1,6 @@
 """Parsing, static checking and evaluation of PromQL over recorded samples, without clocks or I/O."""
 
 from meshkit_chaos.promql.errors import EvaluationError, PromQLError, UnsupportedPromQL
-from meshkit_chaos.promql.evaluation_settings import EvaluationSettings
 from meshkit_chaos.promql.evaluator import Evaluator, evaluate
 from meshkit_chaos.promql.parser import parse
 from meshkit_chaos.promql.query_results import ManySeries, NoData, Sample, Scalar, Vector, format_labels, to_single_number
@@ -15,6 +14,7 @@ from meshkit_chaos.promql.query_shape_analysis import (
 from meshkit_chaos.promql.required_metrics_per_member import Export, RequiredMetrics
 from meshkit_chaos.promql.series_and_storage_types import (
     STALE,
+    EvaluationSettings,
     Labels,
     Series,
     SeriesLike,

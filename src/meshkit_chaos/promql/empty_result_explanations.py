@@ -11,8 +11,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from meshkit_chaos.promql.evaluator import Corrections, Evaluator
-from meshkit_chaos.promql.grafana_variables import find_variables
 from meshkit_chaos.promql.prometheus_target_label_view import AS_STORED, LabelView
+from meshkit_chaos.promql.query_text_preprocessing import find_variables
 from meshkit_chaos.promql.series_and_storage_types import Labels, Storage
 from meshkit_chaos.promql.series_selection import latest_sample
 from meshkit_chaos.promql.syntax_tree import COMPARISONS, SET_OPERATORS, Binary, Call, Node, Selector, children, kind_of, walk

@@ -4,7 +4,7 @@ Times are integer ns on the storage's clock. They become Unix time only where Pr
 ``timestamp()`` and the steps of a subquery. Ambiguous matching, duplicate results and excessive work raise ``EvaluationError``.
 
 Prometheus evaluates each expression over all its steps before the enclosing expression. To match it, range functions and unary
-minus reject two series that end up with the same labels even at different steps of a subquery (see ``result_provenance``).
+minus reject two series that end up with the same labels even at different steps of a subquery (see ``promql.query_results``).
 Since version 3, so do ``label_replace`` and ``label_join``.
 """
 
@@ -17,21 +17,24 @@ from typing import Final, Protocol
 
 from meshkit_chaos.promql.aggregation import aggregate, count_values
 from meshkit_chaos.promql.binary_operators import scalar_operation, set_operation, vector_operation, vector_scalar_operation
-from meshkit_chaos.promql.date_functions import date_field
 from meshkit_chaos.promql.errors import EvaluationError
-from meshkit_chaos.promql.evaluation_settings import EvaluationSettings
-from meshkit_chaos.promql.exporter_timestamp_storage import exporter_timestamps
 from meshkit_chaos.promql.go_float_arithmetic import MATHS, quantile
-from meshkit_chaos.promql.histogram_quantile import histogram_quantile
 from meshkit_chaos.promql.label_sets import drop_metric_name, require_distinct
 from meshkit_chaos.promql.prometheus_target_label_view import AS_STORED, LabelView
-from meshkit_chaos.promql.query_results import NoData, Sample, Scalar, Vector, format_labels, to_single_number
-from meshkit_chaos.promql.range_functions import OVER_TIME, Window
-from meshkit_chaos.promql.rate_functions import RATES, predict_linear
+from meshkit_chaos.promql.query_results import (
+    NoData,
+    ResultOrigins,
+    Sample,
+    Scalar,
+    Vector,
+    describe_origin,
+    format_labels,
+    to_single_number,
+)
+from meshkit_chaos.promql.rate_functions import OVER_TIME, RATES, Window, predict_linear
 from meshkit_chaos.promql.required_metrics_per_member import Export, RequiredMetrics, presence_only_selectors
-from meshkit_chaos.promql.result_provenance import ResultOrigins, describe_origin
-from meshkit_chaos.promql.series_and_storage_types import Labels, SeriesLike, Storage
-from meshkit_chaos.promql.series_selection import Selection, latest_sample, select_window
+from meshkit_chaos.promql.series_and_storage_types import EvaluationSettings, Labels, SeriesLike, Storage
+from meshkit_chaos.promql.series_selection import Selection, exporter_timestamps, latest_sample, select_window
 from meshkit_chaos.promql.supported_subset import DATE_FUNCTIONS, MATHS_FUNCTIONS, RANGE_FUNCTIONS
 from meshkit_chaos.promql.syntax_tree import (
     SET_OPERATORS,
@@ -49,7 +52,14 @@ from meshkit_chaos.promql.syntax_tree import (
     series_argument,
     walk,
 )
-from meshkit_chaos.promql.vector_functions import VECTOR_FUNCTIONS, absent, label_join, label_replace
+from meshkit_chaos.promql.vector_functions import (
+    VECTOR_FUNCTIONS,
+    absent,
+    date_field,
+    histogram_quantile,
+    label_join,
+    label_replace,
+)
 
 _MAX_SAMPLES: Final = 5_000_000
 _MAX_STEPS: Final = 11_000

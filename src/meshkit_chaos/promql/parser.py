@@ -16,9 +16,8 @@ from typing import Any, Final, cast
 import promql_parser as library
 
 from meshkit_chaos.promql.errors import GrafanaVariableError, PromQLError, UnsupportedPromQL
-from meshkit_chaos.promql.grafana_variables import find_query_variables, replacement_hint
 from meshkit_chaos.promql.label_regex import Pattern, PatternError
-from meshkit_chaos.promql.query_text_preprocessing import preprocess
+from meshkit_chaos.promql.query_text_preprocessing import find_query_variables, preprocess, replacement_hint
 from meshkit_chaos.promql.supported_subset import (
     AGGREGATIONS,
     DATE_FUNCTIONS,

@@ -1,4 +1,4 @@
-"""The result types of a query, and their reduction to the single finite number that an indicator needs.
+"""The result types of a query, where each result came from, and the reduction of a result to one number.
 
 Missing data never raises. It is returned as ``NoData`` with the reason.
 """
@@ -10,7 +10,9 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from meshkit_chaos.promql.errors import EvaluationError
 from meshkit_chaos.promql.series_and_storage_types import Labels
+from meshkit_chaos.promql.syntax_tree import Aggregation, Binary, Call, Node, Selector
 
 
 class Sample(NamedTuple):
@@ -97,3 +99,47 @@ def _differing_labels(label_sets: tuple[Labels, ...]) -> set[str]:
     for labels in label_sets[1:]:
         common &= set(labels)
     return {key for labels in label_sets for key, value in labels if (key, value) not in common}
+
+
+# Tracking of which series and subexpression produced each result, for collision checks and error messages.
+#
+# A result that two series would share raises an EvaluationError that shows both.
+
+
+class ResultOrigins:
+    """A record of which input series produced each result of a PromQL expression, to detect duplicate results.
+
+    It spans all subquery steps at which the expression is evaluated. Entries are keyed by node identity, because the same text
+    elsewhere in the query has its own steps.
+    """
+
+    def __init__(self) -> None:
+        self._known: dict[int, dict[Labels, Labels]] = {}
+
+    def reject_collision(self, node: Node, result: Labels, source: Labels, operation: str) -> None:
+        """Record that the series ``source`` gave a PromQL expression's result the label set ``result``.
+
+        Raises EvaluationError if a different series has already produced those labels, at this or an earlier subquery step.
+        """
+        before = self._known.setdefault(id(node), {}).setdefault(result, source)
+        if before != source:
+            raise EvaluationError(
+                f"{operation} produces two series with the same labels {format_labels(result)}: {format_labels(before)} and "
+                f"{format_labels(source)}; "
+                "aggregate over the label that distinguished them, or select one"
+            )
+
+
+def describe_origin(node: Node) -> str:
+    """Return an error message suffix, such as ", from rate()", that names a PromQL operation; empty for a selector."""
+    match node:
+        case Selector():
+            return ""
+        case Call():
+            return f", from {node.function}()"
+        case Aggregation():
+            return f", from {node.op}"
+        case Binary():
+            return f", from '{node.op}'"
+        case _:
+            return ", in the query"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshkit_chaos.promql.evaluation_settings import EvaluationSettings
+from meshkit_chaos.promql.series_and_storage_types import EvaluationSettings
 from meshkit_chaos.promql.syntax_tree import (
     COMPARISONS,
     SET_OPERATORS,

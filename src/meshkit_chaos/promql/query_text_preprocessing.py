@@ -1,4 +1,4 @@
-"""Preprocessing of query text for the parser library: size limits, comments and raw strings.
+"""Prepare a query's text for the parser library, and find Grafana variables that were left in it.
 
 Text that is too long or too deeply nested is rejected. The library recurses in native code, where a deep expression would crash
 the process instead of raising.
@@ -60,3 +60,28 @@ def _rewrite_token(kind: str | None, text: str) -> str:
     if kind == "raw":
         return '"' + "".join(_ESCAPED.get(char, char) for char in text[1:-1]) + '"'
     return " " if kind == "comment" else text
+
+
+_VARIABLE: Final = re.compile(r"(?<!\\)\$(?:[A-Za-z_]\w*|\{[A-Za-z_][^{}]*\})|\[\[[A-Za-z_]\w*(?::\w+)?\]\]", re.ASCII)
+_DURATION_WORDS: Final = ("interval", "range", "window")
+
+
+def find_variables(text: str) -> tuple[str, ...]:
+    """Return the Grafana variables in a label value or other text. ``$1`` and an escaped dollar sign do not count."""
+    return tuple(dict.fromkeys(_VARIABLE.findall(text)))
+
+
+def find_query_variables(query: str, *, in_strings: bool) -> tuple[str, ...]:
+    """Return the Grafana variables in a query, ignoring comments, and also string literals unless ``in_strings``."""
+    ignored = {"comment"} if in_strings else {"comment", "string", "raw"}
+    return find_variables("".join(" " if token.lastgroup in ignored else token[0] for token in TOKEN_PATTERN.finditer(query)))
+
+
+def replacement_hint(variable: str) -> str:
+    """Return advice on what to write instead of a Grafana variable, based on its name."""
+    name = variable.lower().strip("${}[]")
+    if not any(word in name for word in _DURATION_WORDS):
+        return "replace it with its value"
+    if name.endswith(("_s", "_ms")):
+        return "replace it with a number"
+    return "replace it with a duration that covers at least four scrapes, such as 5s"

@@ -11,12 +11,10 @@ from collections.abc import Collection, Iterator
 from functools import partial
 from typing import Final
 
-from meshkit_chaos.promql.evaluation_settings import EvaluationSettings
 from meshkit_chaos.promql.prometheus_target_label_view import AS_STORED, LabelView
-from meshkit_chaos.promql.series_and_storage_types import Storage, label
-from meshkit_chaos.promql.series_selection import Selection, latest_sample
+from meshkit_chaos.promql.series_and_storage_types import EvaluationSettings, Storage, label
+from meshkit_chaos.promql.series_selection import ChangeCache, Selection, latest_sample
 from meshkit_chaos.promql.syntax_tree import Aggregation, Binary, Call, Node, Query, Selector, children
-from meshkit_chaos.promql.unchanged_series_cache import ChangeCache
 
 Export = tuple[str, str]
 """A metric name and the member that exports it."""

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from meshkit_chaos.native_binaries.build_differences import Difference
-from meshkit_chaos.native_binaries.build_report import BuildReport, BuiltBinary
+from meshkit_chaos.native_binaries.build_differences import BuildReport, BuiltBinary, Difference
 from meshkit_chaos.report.junit_writer import Case, CaseProblem, Suite, qualify_classname, render_junit
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.run_journal.executable_info import BinaryFacts

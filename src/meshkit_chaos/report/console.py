@@ -15,17 +15,9 @@ from rich.cells import cell_len
 
 from meshkit_chaos.faults import lever_name
 from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
-from meshkit_chaos.judge.fault_free_scenario_suggestion import FAULT_FREE_HINT
+from meshkit_chaos.judge.run_validity_checks import FAULT_FREE_HINT
 from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Repetition, Verdict, VerdictName
 from meshkit_chaos.report.event_descriptions import EventDescription, describe_event, describe_targets, format_members
-from meshkit_chaos.report.scenario_row_key_facts import (
-    explain_scenario_verdict,
-    find_key_measurement,
-    find_scenario_hint,
-    list_attempts,
-    list_noted_problems,
-    list_tolerated_violations,
-)
 from meshkit_chaos.report.shared_labels_and_formats import (
     SIMULATED_NOTE,
     URGENCY,
@@ -34,9 +26,15 @@ from meshkit_chaos.report.shared_labels_and_formats import (
     count_verdicts,
     describe_environment_state,
     describe_exit_code,
+    explain_scenario_verdict,
+    find_key_measurement,
+    find_scenario_hint,
     format_limit,
     format_measurement,
     format_subject,
+    list_attempts,
+    list_noted_problems,
+    list_tolerated_violations,
     needs_repair,
     was_simulated,
     was_torn_down,

@@ -1,4 +1,4 @@
-"""A gate decision as JUnit XML, with a suite per requirement, a case per scenario, and a case for the decision.
+"""A gate decision for other programs: as JSON, and as JUnit XML.
 
 A blocking item is a ``<failure>`` if there is evidence against it, and an ``<error>`` if evidence is missing. Items in
 shadow mode have no case, and appear in the text of the decision's case.
@@ -9,13 +9,39 @@ states one.
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 from meshkit_chaos.gate.decision_data_model import FAILURE_CODES, Decision, Item
+from meshkit_chaos.json_codec import encode_pretty
 from meshkit_chaos.report.gate_text import decision_text
 from meshkit_chaos.report.gate_wording import format_headline, item_details, item_name
 from meshkit_chaos.report.junit_writer import Case, CaseProblem, Suite, qualify_classname, render_junit
 from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.report.verdict_json import SCHEMA_VERSION, build_schema_components
+
+
+def decision_json(decision: Decision) -> bytes:
+    """Encode a gate decision as indented UTF-8 JSON with a final newline."""
+    return encode_pretty(decision)
+
+
+def decision_schema() -> dict[str, Any]:
+    """Return the JSON Schema (2020-12) of a gate decision."""
+    refs, components = build_schema_components(Decision)
+    return {
+        "$schema": "https://json-schema.org/draft/2020-12/schema",
+        "$id": f"urn:meshkit-chaos:decision:{SCHEMA_VERSION}",
+        "title": "meshkit-chaos gate check --format json",
+        "description": "Whether a build may be released, and why.",
+        **refs[0],
+        "$defs": components,
+    }
+
+
+def decision_schema_json() -> bytes:
+    """Return the JSON Schema of a gate decision, as the file that is published with the documentation."""
+    return encode_pretty(decision_schema())
+
 
 _POLICY: Final = "policy"
 

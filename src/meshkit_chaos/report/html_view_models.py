@@ -15,12 +15,12 @@ from meshkit_chaos.report.event_descriptions import describe_event, describe_tar
 from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
 from meshkit_chaos.report.report_data import InvocationReport, RunReport, run_duration_s
 from meshkit_chaos.report.run_charts import RunCharts, build_time_axis, draw_run_charts, find_trigger_times
-from meshkit_chaos.report.scenario_row_key_facts import explain_scenario_verdict
 from meshkit_chaos.report.shared_labels_and_formats import (
     OUTCOME_LABELS,
     URGENCY,
     describe_environment_state,
     explain_run_verdict,
+    explain_scenario_verdict,
     format_limit,
     format_measurement,
     format_number,

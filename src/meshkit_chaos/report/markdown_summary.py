@@ -10,14 +10,6 @@ from collections.abc import Iterable
 from typing import Final
 
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict, Repetition, Verdict
-from meshkit_chaos.report.scenario_row_key_facts import (
-    explain_scenario_verdict,
-    find_key_measurement,
-    find_scenario_hint,
-    list_attempts,
-    list_noted_problems,
-    list_tolerated_violations,
-)
 from meshkit_chaos.report.shared_labels_and_formats import (
     OUTCOME_LABELS,
     SIMULATED_NOTE,
@@ -29,9 +21,15 @@ from meshkit_chaos.report.shared_labels_and_formats import (
     counting_findings,
     describe_environment_state,
     describe_exit_code,
+    explain_scenario_verdict,
+    find_key_measurement,
+    find_scenario_hint,
     format_limit,
     format_measurement,
     format_repro_command,
+    list_attempts,
+    list_noted_problems,
+    list_tolerated_violations,
     was_simulated,
     was_torn_down,
 )

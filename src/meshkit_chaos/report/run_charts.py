@@ -1,24 +1,138 @@
-"""The charts of one run for the HTML report, on a shared time axis: its timeline, and a plot of each indicator."""
+"""The charts of one run on a shared time axis: its timeline, its indicators and the host's load, with their zoom ranges."""
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
 from markupsafe import Markup
 from msgspec import Struct
 
+from meshkit_chaos.indicators import IndicatorPoint
+from meshkit_chaos.judge.machine_load import (
+    OTHERS_CPU_THRESHOLD,
+    PRESSURE_THRESHOLDS,
+    MachineUsage,
+    Resource,
+    find_shortages,
+    machine_usage,
+)
 from meshkit_chaos.judge.recovery_start_points import final_read_end, find_origins
 from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement
 from meshkit_chaos.report.chart_axes import TimeAxis
 from meshkit_chaos.report.event_descriptions import describe_targets
-from meshkit_chaos.report.host_load_plots import machine_plots
 from meshkit_chaos.report.indicator_plot import PlotMark, draw_indicator
 from meshkit_chaos.report.report_data import Plot, RunReport
 from meshkit_chaos.report.shared_labels_and_formats import format_limit, format_measurement, format_span
 from meshkit_chaos.report.text_escaping import one_line
 from meshkit_chaos.report.timeline_svg_charts import draw_timeline
-from meshkit_chaos.report.zoom_ranges import ZoomRange, find_zoom_ranges
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, phase_spans
+from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows, phase_spans
+from meshkit_chaos.slo import Band
+
+_MIN_WAIT_SHARE: Final = 0.01
+"""The share of time spent waiting below which a resource gets no plot."""
+
+
+def machine_plots(record: Record) -> tuple[Plot, ...]:
+    """Return plots of the host's CPU load during a run, and of memory and disk pressure if there was any.
+
+    The result is empty if the record has no samples of the host.
+    """
+    samples = tuple(machine_usage(record))
+    return tuple(_build_plots(record, samples)) if samples else ()
+
+
+def _build_plots(record: Record, samples: tuple[MachineUsage, ...]) -> Iterator[Plot]:
+    """Yield the host's CPU plot, and a plot each for memory and disk if processes waited for them."""
+    yield Plot(
+        indicator="machine: CPU",
+        query="percentage of CPU time used by other processes or taken by the host",
+        band=Band("<", 100 * OTHERS_CPU_THRESHOLD),
+        points=_build_points(record, samples, "processor", lambda sample: sample.others + sample.stolen),
+        description="bad while this left too little for the members",
+    )
+    resource: Resource
+    for resource in ("memory", "disk"):
+        if any(sample.waiting.get(resource, 0.0) >= _MIN_WAIT_SHARE for sample in samples):
+            yield Plot(
+                indicator=f"machine: {resource}",
+                query=f"percentage of time in which a process waited for {resource}",
+                band=Band("<", 100 * PRESSURE_THRESHOLDS[resource]),
+                points=_build_points(record, samples, resource, lambda sample, name=resource: sample.waiting.get(name, 0.0)),  # type: ignore[misc]  # bind the loop variable
+                description="bad while other processes caused the waiting",
+            )
+
+
+def _build_points(
+    record: Record, samples: tuple[MachineUsage, ...], resource: Resource, share: Callable[[MachineUsage], float]
+) -> tuple[IndicatorPoint, ...]:
+    """Convert samples of the host's load to plot points in percent, which are bad while ``resource`` was in short supply.
+
+    ``share`` extracts the fraction to plot from a sample.
+    """
+    periods = [one for one in find_shortages(record) if one.resource == resource]
+    return tuple(
+        IndicatorPoint(
+            tick=sample.start,
+            start=sample.start,
+            end=sample.end,
+            value=round(100 * share(sample), 1),
+            state="bad" if any(period.start < sample.end and sample.start < period.end for period in periods) else "good",
+        )
+        for sample in samples
+    )
+
+
+_MAX_RANGES: Final = 5
+_MARGIN_SHARE: Final = 0.15
+_AROUND_INJECTION_NS: Final = 5 * 10**9
+
+
+class ZoomRange(Struct, frozen=True, kw_only=True):
+    """A named time range to zoom to. ``start`` and ``end`` are seconds from the first injection, as text."""
+
+    name: str
+    start: str
+    end: str
+
+
+def find_zoom_ranges(windows: Sequence[FaultWindow], marks: Sequence[PlotMark], *, axis: TimeAxis) -> tuple[ZoomRange, ...]:
+    """Return the time ranges that the zoom buttons of a run's charts offer, clamped to the axis.
+
+    They cover the first few periods with an active fault (``windows``), the first few measured recoveries (``marks``), and ±5 s
+    around the first injection.
+    """
+    faults = [(window.intended, axis.end if window.reverted is None else window.reverted) for window in windows]
+    named = [
+        ("fault" if len(faults) == 1 else f"fault {number}", *span) for number, span in enumerate(faults[:_MAX_RANGES], start=1)
+    ]
+    recoveries = {(mark.acted[0], mark.hi): mark.name for mark in marks if mark.hi is not None and mark.hi > mark.acted[1]}
+    one = len(recoveries) == 1
+    named += [
+        ("convergence" if one else name, start, end)
+        for (start, end), name in list(recoveries.items())[:_MAX_RANGES]
+        if end is not None
+    ]
+    found = [
+        _clamp_range(name, start - _margin(start, end), end + _margin(start, end), axis=axis) for name, start, end in named
+    ]
+    if faults:
+        found.append(_clamp_range("±5 s", faults[0][0] - _AROUND_INJECTION_NS, faults[0][0] + _AROUND_INJECTION_NS, axis=axis))
+    return tuple(part for part in found if part is not None)
+
+
+def _margin(start: int, end: int) -> int:
+    """Return the padding in ns to add to each side of a zoom range."""
+    return round(max(end - start, 10**8) * _MARGIN_SHARE)
+
+
+def _clamp_range(name: str, start: int, end: int, *, axis: TimeAxis) -> ZoomRange | None:
+    """Return a zoom range clamped to the axis, or None if it would be empty or cover the whole axis."""
+    start, end = max(start, axis.start), min(end, axis.end)
+    if end <= start or (start, end) == (axis.start, axis.end):
+        return None
+    return ZoomRange(name=name, start=f"{(start - axis.zero) / 1e9:.3f}", end=f"{(end - axis.zero) / 1e9:.3f}")
+
 
 _CLOSE_UP_SHARE: Final = 0.05  # of the axis; shorter recoveries get a close-up
 

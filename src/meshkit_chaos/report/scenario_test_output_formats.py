@@ -11,8 +11,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from meshkit_chaos.campaign.scenario_test_runner import ScenarioTestResult, UntestedObjective, deciding_sentence
-from meshkit_chaos.campaign.simulated_injection_time_sweep import OffsetSweep
+from meshkit_chaos.campaign.scenario_test_runner import OffsetSweep, ScenarioTestResult, UntestedObjective, deciding_sentence
 from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.report.junit_writer import Case, CaseProblem, Suite, render_junit
 from meshkit_chaos.report.text_escaping import one_line

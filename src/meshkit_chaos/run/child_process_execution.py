@@ -20,12 +20,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
-from meshkit_chaos.environments.syscalls import die_with_parent, memfd_create, pidfd_open, pidfd_send_signal
+from meshkit_chaos.environments.process_lookup_by_marker import die_with_parent, memfd_create, pidfd_open, pidfd_send_signal
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.run import signals
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import Reader
-from meshkit_chaos.run_journal.tail import JournalTail
+from meshkit_chaos.run_journal.append_only_file_io import JournalTail, Reader
 
 _READ_INTERVAL_S: Final = 0.25
 """Only progress output waits for this. Reading more often costs as much CPU as scraping a member."""

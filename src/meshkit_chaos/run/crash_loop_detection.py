@@ -1,16 +1,18 @@
-"""Detects containers that keep crashing after a rollback. A single observation may find them up, and call the system clean."""
+"""Detects containers and processes that keep crashing after a rollback, which a single observation can miss."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import sys
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from typing import Final
 
+from meshkit_chaos.environments.actions.child_process_signals import find_matching
 from meshkit_chaos.environments.fingerprints import SETTING_DIFFERENCE
-from meshkit_chaos.environments.protocol import Environment, RestartsCrashes
+from meshkit_chaos.environments.protocol import Environment, ListsProcesses, RestartsCrashes
 from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.faults import Impose, ProcessHit
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import Record
 
@@ -57,3 +59,46 @@ def find_crash_suspects(record: Record) -> set[str]:
     differences = (text for _, event in record.of(ev.EnvironmentVerified) for text in event.differences)
     looping = {text.removesuffix(_CRASH_LOOP) for text in differences if text.endswith(_CRASH_LOOP)}
     return looping | {event.member for _, event in record.of(ev.MemberDied) if not event.detail.startswith(ev.REDEPLOYED)}
+
+
+_PROCESS_STABLE_S: Final = 15
+_PROCESS_TIMEOUT_S: Final = 30
+"""How long to wait for the start of a process that stays up."""
+_PROCESS_POLL_INTERVAL_S: Final = 1
+ProcessTarget = tuple[str, ProcessHit]
+
+
+def find_hit_processes(intents: Sequence[ev.FaultIntended]) -> list[ProcessTarget]:
+    """Return the single processes that these injections hit, with their members, except in members that may exit."""
+    may_exit = {member for intent in intents for member in intent.may_exit}
+    calls = (call for intent in intents for call in intent.calls if isinstance(call, Impose) and call.member not in may_exit)
+    return list(dict.fromkeys((call.member, call.condition) for call in calls if isinstance(call.condition, ProcessHit)))
+
+
+async def find_unstable_processes(environment: Environment, targets: Collection[ProcessTarget]) -> dict[str, str]:
+    """Watch the targets, and return a message for each member whose process does not stay up."""
+    if not targets or not isinstance(environment, ListsProcesses):
+        return {}
+    sys.stderr.write(f"checking that each targeted process stays up for {_PROCESS_STABLE_S} s …\n")
+    stable = await asyncio.gather(*(_stays_up(environment, member, hit) for member, hit in targets))
+    return {
+        member: f"the process {hit.program or hit.arguments!r} of {member} does not stay up for {_PROCESS_STABLE_S} s, "
+        f"but it was running {SETTING_DIFFERENCE}"
+        for (member, hit), stays_up in zip(targets, stable, strict=True)
+        if not stays_up
+    }
+
+
+async def _stays_up(environment: ListsProcesses, member: str, hit: ProcessHit) -> bool:
+    now = asyncio.get_running_loop().time
+    until, first_seen = now() + _PROCESS_TIMEOUT_S, dict[str, float]()
+    while True:
+        began = now()
+        with contextlib.suppress(EnvironmentProblem):
+            running = (process.process.identity for process in find_matching(await environment.list_processes(member), hit))
+            first_seen = {identity: first_seen.get(identity, now()) for identity in running}
+            if any(began - since >= _PROCESS_STABLE_S for since in first_seen.values()):
+                return True
+        if began >= until + (_PROCESS_STABLE_S if first_seen else 0):
+            return False
+        await asyncio.sleep(_PROCESS_POLL_INTERVAL_S)

@@ -30,7 +30,7 @@ from meshkit_chaos.faults.link_impairment_spec import UNLISTED
 from meshkit_chaos.faults.member_action_types import Kill, Stop, find_lasting_call
 from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.faults.node_drains import has_moved
-from meshkit_chaos.faults.target_safety_check import require_calls_on_targets
+from meshkit_chaos.faults.plugin_guards import require_calls_on_targets
 from meshkit_chaos.faults.upgrade import UPGRADE, is_done_by_controller
 from meshkit_chaos.plan import (
     AdjustNode,
@@ -43,20 +43,18 @@ from meshkit_chaos.plan import (
     names_in_parameters,
     requested_target_count,
 )
-from meshkit_chaos.plan.member_placement import Placement, describe_existing_placements, find_colocated, matches_placement
+from meshkit_chaos.plan.target_selection import Placement, describe_existing_placements, find_colocated, matches_placement
 from meshkit_chaos.run import state_machine_messages as do
 from meshkit_chaos.run.active_injections import ActiveInjections
-from meshkit_chaos.run.failed_start_detection import FailedStarts
+from meshkit_chaos.run.failed_start_detection import FailedStarts, StartTimeBounds, detect_start
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
     describe_not_running,
     find_changed_members,
     run_undo_calls,
 )
-from meshkit_chaos.run.member_restart_timing import StartTimeBounds, detect_start
-from meshkit_chaos.run.runner_stall_detection import StallDetector
-from meshkit_chaos.run.upgrade_readiness import UpgradeReadiness
-from meshkit_chaos.run.version_tracking import VersionTracker
+from meshkit_chaos.run.sample_collection import StallDetector
+from meshkit_chaos.run.version_tracking import UpgradeReadiness, VersionTracker
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, kind_of
 from meshkit_chaos.scenario.model import STEP_TARGET, FaultStep, Target

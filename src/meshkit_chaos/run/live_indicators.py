@@ -18,7 +18,7 @@ from meshkit_chaos.indicators import SCRAPE, IndicatorPoint, IndicatorTracker, J
 from meshkit_chaos.indicators.good_bad_state_tracker import drop_lost_points
 from meshkit_chaos.indicators.scrape_completeness_checks import unavailable_during
 from meshkit_chaos.metric_collection.guard_rail_state import GuardRailState, IndicatorReading
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Indicator
 

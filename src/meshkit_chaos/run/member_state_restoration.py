@@ -25,7 +25,12 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, lever_name
 from meshkit_chaos.faults.member_action_types import SelectVersion
 from meshkit_chaos.faults.upgrade import UPGRADE
-from meshkit_chaos.run.crash_loop_detection import describe_crash_loops, find_crash_suspects
+from meshkit_chaos.run.crash_loop_detection import (
+    describe_crash_loops,
+    find_crash_suspects,
+    find_hit_processes,
+    find_unstable_processes,
+)
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
     describe_not_ready,
@@ -34,7 +39,6 @@ from meshkit_chaos.run.fault_rollback_verification import (
     run_undo_calls,
 )
 from meshkit_chaos.run.owner_changes import OwnerChanges
-from meshkit_chaos.run.process_stability import find_hit_processes, find_unstable_processes
 from meshkit_chaos.run.version_restoration import NEEDS_ACCEPTANCE, NOT_RESTORED, restore_first_version
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.completed_run_data import FaultWindow, Record, fault_windows

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import Clock, boot_id
-from meshkit_chaos.durable_files import make_folders, write_durably
 from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.driver import StandingEnvironment, load_driver
 from meshkit_chaos.environments.member_log_collection import LOGS
@@ -38,6 +37,7 @@ from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal, read_journal
 from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, outstanding_faults
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, kind_of
+from meshkit_chaos.scratch import make_folders, write_durably
 
 _SETTLED_RUNS: Final = ".settled-runs"
 """The directory of markers for runs that need no rollback. It is beside the environments, so that `env down` keeps it."""

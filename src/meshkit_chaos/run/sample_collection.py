@@ -1,4 +1,4 @@
-"""Background sampling during a run: it runs the sampler, feeds the live indicators, and writes sample blocks.
+"""Background sampling during a run, and detection of stalls in the runner itself.
 
 A block that cannot be written is reported to the owner of the journal. Any other error ends the run.
 """
@@ -10,12 +10,34 @@ from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
+from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import JournalUnwritable
 from meshkit_chaos.run.live_indicators import LiveIndicators
 from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.events import STALL_CHECK_NS, UNRECORDED_STALL_NS, RunnerStalled
 from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
 from meshkit_chaos.run_journal.sample_block_codec import Block, encode_block
-from meshkit_chaos.run_journal.sample_data_types import Round
+from meshkit_chaos.run_journal.sample_rows import Round
+
+_STALLED_AFTER_NS: Final = UNRECORDED_STALL_NS - STALL_CHECK_NS
+
+
+class StallDetector:
+    """Detects stalls of the runner's event loop. ``total`` is the stalled time so far, in ns."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.total = 0
+        self._clock = clock
+
+    async def watch(self, on_stall: Callable[[RunnerStalled], object]) -> None:
+        """Check for stalls of the event loop until cancelled, and report each one as soon as it ends."""
+        while True:
+            due = self._clock.monotonic_ns() + STALL_CHECK_NS
+            await asyncio.sleep(STALL_CHECK_NS / 1e9)
+            if (late := self._clock.monotonic_ns() - due) >= _STALLED_AFTER_NS:
+                self.total += late
+                on_stall(RunnerStalled(since=due))
+
 
 FLUSH_EVERY_S: Final = 1.0
 FLUSH_IN_VIRTUAL_TIME_S: Final = 60.0

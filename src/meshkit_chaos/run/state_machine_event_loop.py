@@ -30,8 +30,8 @@ from meshkit_chaos.metric_collection.guard_rail_state import IndicatorReading
 from meshkit_chaos.plan import STEADY_STATE_TIMEOUT, Plan, UntilNode
 from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run import state_machine_messages as do
-from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, startup_indicators
-from meshkit_chaos.run.crash_loop_detection import describe_crash_loops
+from meshkit_chaos.run.baseline_steady_state_check import SteadyStateMonitor, check_prerequisites, startup_indicators
+from meshkit_chaos.run.crash_loop_detection import describe_crash_loops, find_hit_processes, find_unstable_processes
 from meshkit_chaos.run.fault_executor import FaultExecutor
 from meshkit_chaos.run.fault_rollback_verification import (
     compare_with_fingerprint,
@@ -41,14 +41,12 @@ from meshkit_chaos.run.fault_rollback_verification import (
 )
 from meshkit_chaos.run.live_indicators import NO_LAG, LiveIndicators
 from meshkit_chaos.run.owner_changes import record_outside_changes
-from meshkit_chaos.run.process_stability import find_hit_processes, find_unstable_processes
 from meshkit_chaos.run.required_observation_time import revert_outage_waits, stay_outage_waits
-from meshkit_chaos.run.restored_system_check import find_bad_indicators, find_lost_values
 from meshkit_chaos.run.sample_collection import FLUSH_EVERY_S, RunSampler, SampleCollector, SampleSink
-from meshkit_chaos.run.scenario_prerequisite_checks import check_prerequisites
 from meshkit_chaos.run.state_machine import State, expected_unavailable, step
 from meshkit_chaos.run.unexpected_exits import DeathDetector
 from meshkit_chaos.run.version_restoration import BROKEN_BY_RESTORING, restore_first_version
+from meshkit_chaos.run.version_tracking import find_bad_indicators, find_lost_values
 from meshkit_chaos.run.workload_runner import WorkloadRunner
 from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.run_journal.append_only_file_io import Journal

@@ -13,8 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.process_lookup_by_marker import read_process_stat
-from meshkit_chaos.environments.syscalls import pidfd_open
+from meshkit_chaos.environments.process_lookup_by_marker import pidfd_open, read_process_stat
 from meshkit_chaos.errors import CannotRun
 
 _READY_TIMEOUT_S: Final = 15.0

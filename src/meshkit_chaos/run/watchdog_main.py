@@ -19,13 +19,12 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import Clock, SystemClock
-from meshkit_chaos.environments.process_lookup_by_marker import read_process_stat
-from meshkit_chaos.environments.syscalls import pidfd_open, pidfd_send_signal
+from meshkit_chaos.environments.process_lookup_by_marker import pidfd_open, pidfd_send_signal, read_process_stat
 from meshkit_chaos.run.watchdog_heartbeat_client import COMMAND_PROCESS
 from meshkit_chaos.run.watchdog_rollback import WatchdogRollback
 from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.append_only_file_io import JournalTail
 from meshkit_chaos.run_journal.completed_run_data import Record, outstanding_faults
-from meshkit_chaos.run_journal.tail import JournalTail
 
 _POLL_INTERVAL_MS: Final = 100
 _MAX_COUNTED_POLL_NS: Final = 2 * _POLL_INTERVAL_MS * 10**6

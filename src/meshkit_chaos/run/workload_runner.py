@@ -27,7 +27,7 @@ from meshkit_chaos.environments.http_tcp_command_checks import not_checked
 from meshkit_chaos.environments.protocol import Environment, RunsWorkloads, WorkloadClient
 from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable
 from meshkit_chaos.json_codec import encode
-from meshkit_chaos.network.late_close import OperationTimer
+from meshkit_chaos.network.http_connection_pool import OperationTimer
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run.sample_collection import SampleSink

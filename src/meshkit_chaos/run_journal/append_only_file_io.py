@@ -1,4 +1,4 @@
-"""Reads and writes the append-only files of one run: ``journal.jsonl`` and its sample blocks.
+"""Append to a run's journal files, read them, and follow a journal that another process is writing.
 
 A lock that dies with its process allows one writer at a time. A second writer (the watchdog or ``recover``) takes over, removes
 an incomplete last line, and records that. A failed write leaves the file unchanged and raises ``JournalUnwritable``.
@@ -19,10 +19,11 @@ from typing import Final
 import msgspec
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.durable_files import make_folders, sync_folder
 from meshkit_chaos.errors import JournalDamaged, JournalUnwritable
 from meshkit_chaos.json_codec import convert, encode
 from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.scratch import make_folders, sync_folder
 
 JOURNAL: Final = "journal.jsonl"
 SAMPLES: Final = "samples"
@@ -282,3 +283,32 @@ def read_journal(folder: Path) -> tuple[list[ev.Entry], tuple[str, ...], bytes]:
     data = path.read_bytes()
     entries, _, damage = parse_lines(data)
     return entries, damage, data
+
+
+class JournalTail:
+    """An incremental reader of a run's journal. It keeps what it has read, even if the file is deleted later."""
+
+    def __init__(self, run_folder: Path) -> None:
+        self._path = run_folder / JOURNAL
+        self._offset = 0
+        self._entries: list[ev.Entry] = []
+
+    @property
+    def finished(self) -> bool:
+        """Whether the last entry read is ``run.finished``."""
+        return bool(self._entries) and isinstance(self._entries[-1].event, ev.RunFinished)
+
+    @property
+    def record(self) -> Record:
+        """The entries read so far, as a record without samples."""
+        return Record(entries=tuple(self._entries))
+
+    def read(self) -> list[ev.Entry]:
+        """Return the entries that were appended since the last call."""
+        with contextlib.suppress(OSError), self._path.open("rb") as file:
+            file.seek(self._offset)
+            entries, read, _ = parse_lines(file.read(), first=len(self._entries))
+            self._offset += read
+            self._entries += entries
+            return entries
+        return []

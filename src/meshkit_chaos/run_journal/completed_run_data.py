@@ -1,4 +1,4 @@
-"""The record of one run as an immutable value, and the phases and fault windows derived from it."""
+"""The record of a completed run, and the phases, fault windows and gateway outages that it shows."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import pairwise
-from typing import Literal, TypeVar, cast
+from typing import Final, Literal, TypeVar, cast
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from meshkit_chaos.faults import CATALOGUE, LeverCall, Start
 from meshkit_chaos.faults.member_action_types import SelectVersion, find_lasting_call
 from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.sample_data_types import Samples
+from meshkit_chaos.run_journal.events import GatewaySlow, ProblemNoted
+from meshkit_chaos.run_journal.sample_rows import Samples
 from meshkit_chaos.slo import PhaseName
 
 E = TypeVar("E")
@@ -276,3 +277,35 @@ def _action_end(running: int | None, acknowledged: int) -> int:
 def outstanding_faults(record: Record) -> tuple[FaultWindow, ...]:
     """Return the injections that may still be active, newest first, which is the order in which to revert them."""
     return tuple(reversed([window for window in fault_windows(record) if window.outstanding]))
+
+
+GATEWAY: Final = "the way to the members"
+"""The ``where`` value of a ``problem.noted`` event that reports a gateway outage."""
+NOTED_WITHIN_NS: Final = 3 * 10**9
+"""How long before it was recorded a gateway outage may have begun."""
+PING_INTERVAL_NS: Final = 500 * 10**6
+"""The pause between two pings of the gateway."""
+
+
+def find_gateway_outages(record: Record) -> tuple[Cause, ...]:
+    """Return each outage of the gateway. It lasts until the next ping that was answered, or else to the end of the run."""
+    answers = [entry.t for entry, _ in record.of(GatewaySlow)]
+    return tuple(
+        Cause.lasting(
+            entry.t - NOTED_WITHIN_NS, next((t for t in answers if t >= entry.t), record.entries[-1].t), event.message
+        )
+        for entry, event in record.of(ProblemNoted)
+        if event.where == GATEWAY
+    )
+
+
+def find_slow_gateway_periods(record: Record) -> list[tuple[int, int]]:
+    """Return the start and end of each period in which the gateway may have delayed an action. The periods can overlap.
+
+    The gateway may have been slow from the previous ping to the next, and a request sent at the end is delayed beyond that.
+    """
+    slow = [
+        (entry.t - event.took - PING_INTERVAL_NS, entry.t + PING_INTERVAL_NS + event.took)
+        for entry, event in record.of(GatewaySlow)
+    ]
+    return [*slow, *((outage.start, outage.end) for outage in find_gateway_outages(record))]

@@ -13,8 +13,7 @@ from dataclasses import dataclass, field
 
 from meshkit_chaos.promql.series_and_storage_types import STALE, Labels, Series, label
 from meshkit_chaos.run_journal.sample_block_codec import Block
-from meshkit_chaos.run_journal.sample_data_types import Round, Samples
-from meshkit_chaos.run_journal.sample_rows import MAX_CACHED_HEADERS, Header, HeaderCache, Row, TimedSamples
+from meshkit_chaos.run_journal.sample_rows import MAX_CACHED_HEADERS, Header, HeaderCache, Round, Row, Samples, TimedSamples
 
 Sample = tuple[Labels, float]
 MemberSamples = Mapping[str, Sequence[Sample]]

@@ -23,7 +23,7 @@ from msgspec import Struct
 from meshkit_chaos import json_codec
 from meshkit_chaos.errors import JournalDamaged
 from meshkit_chaos.promql.series_and_storage_types import Labels, Series, label
-from meshkit_chaos.run_journal.sample_data_types import Round, Samples
+from meshkit_chaos.run_journal.sample_rows import Round, Samples
 
 SCHEMA: Final = 1
 MAX_UNPACKED_BYTES: Final = 64 * 2**20

@@ -17,9 +17,7 @@ from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.faults import LeverName
 from meshkit_chaos.json_codec import convert
-from meshkit_chaos.scenario.metrics_server_settings import ExternalMetrics, TlsFiles
-from meshkit_chaos.scenario.tls_certificate_settings import CertificateSettings
-from meshkit_chaos.scenario.upgrade_settings import UpgradeSettings
+from meshkit_chaos.scenario.metrics_server_settings import CertificateSettings, ExternalMetrics, TlsFiles, UpgradeSettings
 from meshkit_chaos.slo import Check, Duration
 
 Settings = TypeVar("Settings", bound=Struct)

@@ -1,14 +1,15 @@
-"""Connection settings for an external metrics server: Prometheus or a compatible one, directly or through Grafana.
+"""The frozen settings of an environment's metrics server, certificates and upgrade.
 
 They never contain a secret's value. ``SecretRef`` names its source, which is read when a connection is made.
 """
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import Struct, field
 
+from meshkit_chaos.faults.member_action_types import Version
 from meshkit_chaos.slo import Duration
 
 Flavour = Literal["prometheus", "thanos", "mimir", "victoriametrics"]
@@ -108,3 +109,75 @@ class ExternalMetrics(Struct, frozen=True, kw_only=True):
         It is one scrape interval, the server's ``lag``, and one more poll.
         """
         return self.every * 2 + self.lag
+
+
+KeyKind = Literal["ec", "rsa"]
+ReloadSignal = Literal["", "hup", "usr1", "usr2"]
+CERT: Final = "cert"
+KEY: Final = "key"
+AUTHORITY: Final = "authority"
+PFX: Final = "pfx"
+DEFAULT_FILES: Final = {CERT: "tls/cert.pem", KEY: "tls/key.pem", AUTHORITY: "tls/authority.pem", PFX: "tls/cert.pfx"}
+"""The default paths of a member's certificate files, relative to its directory."""
+
+
+class CertificateSettings(Struct, frozen=True, kw_only=True):
+    """Settings for the TLS certificates that a run issues to its members.
+
+    ``port`` is where members serve them with implicit TLS. ``names`` are added to each certificate, besides the member's name
+    and address. ``files`` maps each file's purpose to its path in the member's directory. ``reload`` is the signal that makes a
+    member reread the files.
+    """
+
+    port: str
+    names: tuple[str, ...] = ()
+    lifetime: Duration = Duration(24 * 3600 * 10**9)
+    key: KeyKind = "ec"
+    files: dict[str, str] = field(default_factory=lambda: dict(DEFAULT_FILES))
+    reload: ReloadSignal = ""
+
+
+def certificate_templates(certificates: CertificateSettings | None, folder: str) -> dict[str, str]:
+    """Return the values of the ``${certificate.…}`` templates: the paths of the files in a member's directory."""
+    return (
+        {}
+        if certificates is None
+        else {f"certificate.{purpose}": f"{folder}/{path}" for purpose, path in certificates.files.items()}
+    )
+
+
+LAST_RELEASE: Final = "last"
+RELEASE_TEMPLATES: Final = ("release.tag", "release.version")
+
+
+class VersionSettings(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """How one version of the members differs from the rest of the environment file.
+
+    ``binaries`` holds paths by binary name. ``release`` is ``LAST_RELEASE`` or a pattern of git tags. Before a deployment,
+    it is replaced by the tag that was found, and that tag's builds are added to ``binaries`` or ``service_images``.
+    ``release_trees`` then has the git trees of any skipped releases, followed by the tree of that tag.
+    ``is_same_build`` is set by ``bisect`` if a build upgrades from itself on purpose. ``warnings`` describe what an upgrade
+    from the tag does not test.
+    """
+
+    binaries: dict[str, str] = {}
+    vars: dict[str, str] = {}
+    image: str = ""
+    release: str = ""
+    service_images: dict[str, str] = {}
+    release_trees: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    is_same_build: bool = False
+
+
+UNCHANGED: Final = VersionSettings()
+
+
+class UpgradeSettings(Struct, frozen=True, kw_only=True):
+    """The two versions of the ``upgrade`` fault."""
+
+    old: VersionSettings = UNCHANGED
+    new: VersionSettings = UNCHANGED
+
+    def of(self, version: Version) -> VersionSettings:
+        return self.old if version == "old" else self.new

@@ -1,13 +1,14 @@
-"""The frozen contents of a scenario file, with all defaults applied."""
+"""The frozen model of a scenario file, and facts that follow from it, such as its number of steps."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, Literal, assert_never
 
 from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.faults import ParameterValue
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Band, Check, Duration, Indicator, Objective, Ratio
 from meshkit_chaos.slo.probe import WorkloadCheck
 from meshkit_chaos.slo.workload import Workload
@@ -283,3 +284,87 @@ class ScenarioFile(Struct, frozen=True, kw_only=True):
     was: dict[str, str] = {}
     indicators: tuple[Indicator, ...] = ()
     good_when_down: tuple[str, ...] = ()
+
+
+# Assignment of a run's injections to the ``converge`` objectives that evaluate them, so that none is missed.
+#
+# Lint, the runner and the evaluator all use this, so they agree on how long each injection is observed.
+
+
+def step_of(node: str) -> str:
+    """Return the id of the step that a plan node belongs to."""
+    return node.partition(".")[0]
+
+
+def injections_evaluated_by(objective: Objective, objectives: Sequence[Objective], injected: Sequence[str]) -> tuple[str, ...]:
+    """Return the injections after which a ``converge`` (recovery time) objective is evaluated.
+
+    ``injected`` holds the run's injections in order. The objective gets those of its own step. An injection that no objective
+    on the same indicator names belongs to the objective of the nearest earlier step.
+    """
+    others = [other for other in objectives if other.indicator == objective.indicator and other.type.measures == "recovery"]
+    named = {other.after for other in others if other.after is not None}
+    owners = {_reference_step(other, injected) for other in others if other.type.starts_at == "injection"}
+    own = _reference_step(objective, injected)
+    owner: str | None = None
+    counted = []
+    for node in injected:
+        step = step_of(node)
+        if step in owners:
+            owner = step
+        if step == own or (owner == own and owner is not None and step not in named):
+            counted.append(node)
+    return tuple(counted)
+
+
+def _reference_step(objective: Objective, injected: Sequence[str]) -> str | None:
+    """Return the step that an objective is measured from: its ``after``, or else the first injected step."""
+    if objective.after is not None:
+        return objective.after
+    return step_of(injected[0]) if injected else None
+
+
+class PlanRejection(Struct, frozen=True, kw_only=True):
+    """A reason why a scenario cannot run in an environment.
+
+    ``step`` and ``key`` identify the step and the key that cause it. Both are empty if it concerns the whole scenario.
+    """
+
+    reason: str
+    step: str = ""
+    key: str = ""
+    hint: str = ""
+
+    def __str__(self) -> str:
+        """Format the reason why the scenario cannot run, with the step that causes it and the hint."""
+        suffix = f" ({self.hint})" if self.hint else ""
+        return f"step {self.step}: {self.reason}{suffix}" if self.step else f"{self.reason}{suffix}"
+
+
+RejectionFinder = Callable[[Scenario, EnvironmentDescription], Iterable[PlanRejection]]
+"""A function that finds every reason why a scenario cannot run in an environment, from their files alone."""
+
+
+MAX_STEPS: Final = 2000
+"""A longer plan would be possible, but too long for anyone to read."""
+
+
+def count_expanded_steps(steps: tuple[Step, ...]) -> int:
+    """Count a scenario's steps once its repetitions and gradual parameter changes (ramps) are expanded.
+
+    A fault that targets members one at a time counts once.
+    """
+    total = 0
+    for step in steps:
+        match step:
+            case RepeatStep():
+                total += step.times * (1 + count_expanded_steps(step.steps))
+            case ParallelStep():
+                total += sum(count_expanded_steps(branch) for branch in step.branches)
+            case FaultStep(ramp=Ramp(steps=ramp_steps)):
+                total += 1 + ramp_steps
+            case FaultStep() | WaitStep() | UntilStep() | RevertStep():
+                total += 1
+            case _:
+                assert_never(step)
+    return total

@@ -17,11 +17,10 @@ from meshkit_chaos.errors import Problem
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MetricsSettings
 from meshkit_chaos.scenario.environment_inheritance import BaseReader, MergedEnvironment, merge_with_bases
 from meshkit_chaos.scenario.environment_kinds.yaml_schema_selection import select_grammar
-from meshkit_chaos.scenario.infeasibility_reason import RejectionFinder
 from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
 from meshkit_chaos.scenario.lint.whole_scenario_rules import lint_plans, lint_scenarios, lint_unused_indicators
 from meshkit_chaos.scenario.lint.workloads import lint_workload_names
-from meshkit_chaos.scenario.model import ScenarioFile, ScenarioFilter
+from meshkit_chaos.scenario.model import RejectionFinder, ScenarioFile, ScenarioFilter
 from meshkit_chaos.scenario.yaml_schema.scenarios import DefaultsText, ScenariosText
 from meshkit_chaos.scenario.yaml_to_model.environment import build_environment_description
 from meshkit_chaos.scenario.yaml_to_model.indicators import LintContext, build_indicators
@@ -29,7 +28,6 @@ from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft, build_
 from meshkit_chaos.scenario.yaml_to_model.workloads import build_workloads
 from meshkit_chaos.slo import Duration, Indicator
 from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
-from meshkit_chaos.yaml_loading.model_lookup_by_path import KeyPath
 from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
 from meshkit_chaos.yaml_loading.schema_validation import (
     LoadResult,
@@ -38,7 +36,7 @@ from meshkit_chaos.yaml_loading.schema_validation import (
     validate_against_model,
 )
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode, parse_yaml
-from meshkit_chaos.yaml_loading.validation_errors import to_problems, validation_errors
+from meshkit_chaos.yaml_loading.validation_errors import KeyPath, to_problems, validation_errors
 
 __all__ = ["LoadResult", "lint_environment", "load_environment", "load_scenarios"]
 

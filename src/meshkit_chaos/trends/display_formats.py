@@ -1,16 +1,21 @@
-"""Formats dates, builds, recovery times and failure rates for the dashboard's pages. Timestamps are in UTC."""
+"""Formats dates, builds, branches, times and failure rates, and groups results by branch. Timestamps are in UTC."""
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from math import inf
 from typing import Final
 
+from msgspec import Struct
+
 from meshkit_chaos.campaign.failure_rate_statistics import confidence_interval
 from meshkit_chaos.clock import format_iso
 from meshkit_chaos.gate.exact_statistics import TimeInterval, interval_median
-from meshkit_chaos.history.data_model import ResultCell
+from meshkit_chaos.history.data_model import PastScenario, ResultCell
+from meshkit_chaos.history.timeline import branch_of, short_branch
+from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.text_formatting import (
     format_count,
     format_duration,
@@ -106,3 +111,53 @@ def _format_percent_number(share: float) -> str:
     if value >= 9.95 or value == 0:
         return f"{value:.0f}"
     return f"{value:.1f}".removesuffix(".0") if value >= 0.05 else f"{value:.1g}"
+
+
+# Groups the results of one scenario by branch.
+#
+# Each branch is analysed separately, so no statistic on a page mixes two branches.
+
+_MAX_NAME_LENGTH: Final = 60
+_NO_BRANCH_LABEL: Final = "no branch"
+_TRUNCATED_LENGTH: Final = 48
+
+
+class BranchResults(Struct, frozen=True, kw_only=True):
+    """The results of one scenario on one branch.
+
+    ``words`` is the branch's display name. ``results`` is sorted newest first and is never empty.
+    """
+
+    words: str
+    results: tuple[PastScenario, ...]
+
+
+def format_branch_name(subject: Mapping[str, str]) -> str:
+    """Return the display name of the git branch in a build's labels.
+
+    A name that must be shortened or sanitized gets a short hash to stay unique.
+    """
+    name = short_branch(subject.get("branch", ""))
+    shown = one_line(name)
+    if not name or (shown == name != _NO_BRANCH_LABEL and len(name) <= _MAX_NAME_LENGTH):
+        return name or _NO_BRANCH_LABEL
+    return f"{truncate(shown, _TRUNCATED_LENGTH)} ({hashlib.sha256(name.encode('utf-8', 'replace')).hexdigest()[:6]})"
+
+
+def group_by_branch(results: Sequence[PastScenario], first: str) -> tuple[BranchResults, ...]:
+    """Group a scenario's results by branch. The branch ``first`` is followed by those with the most runs."""
+    grouped: dict[str, list[PastScenario]] = {}
+    for result in results:
+        grouped.setdefault(branch_of(result), []).append(result)
+
+    def importance(group: list[PastScenario]) -> tuple[bool, int, int]:
+        return branch_of(group[0]) == first, len(run_failure_flags(group)), group[0].at
+
+    ordered = sorted(grouped.values(), key=importance, reverse=True)
+    return tuple(BranchResults(words=format_branch_name(group[0].subject), results=tuple(group)) for group in ordered)
+
+
+def run_failure_flags(results: Sequence[PastScenario]) -> list[bool]:
+    """Return, for each run that passed or failed, whether it failed. Runs marked invalid are skipped."""
+    runs = (run for one in results for run in one.runs if not run.invalidated)
+    return [run.verdict == "fail" for run in runs if run.verdict in ("pass", "fail")]

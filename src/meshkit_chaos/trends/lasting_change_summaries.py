@@ -1,4 +1,4 @@
-"""Finds and describes the lasting changes of a scenario: what changed, when, and which builds are suspects.
+"""Describes the lasting changes in a scenario's times and failure rate, and the builds that may have caused them.
 
 The input is the scenario's runs, oldest first. Changes are detected in the times of each objective and in the failure rate. A
 run that never converged counts as a failure, but has no time. Runs that were marked invalid or have no evidence are ignored.
@@ -30,12 +30,12 @@ from meshkit_chaos.trends.change_points import (
 )
 from meshkit_chaos.trends.display_formats import (
     build_compare_url,
+    format_branch_name,
     format_build_name,
     format_day,
     format_median_time,
     format_minute,
 )
-from meshkit_chaos.trends.results_by_branch import format_branch_name
 
 _EXAMPLE_FAILURE_SHARE: Final = 0.25
 """The share of injection offsets at which the example failure occurs."""
@@ -360,3 +360,24 @@ def describe_untested_offsets(runs: Iterable[tuple[str, PastRun]]) -> str:
         f"{format_share(detection_rate)} of nightly runs. With {needed} injections, it would be caught in "
         f"{format_share(_TARGET_DETECTION_RATE)}"
     )
+
+
+SCENARIO_RESULTS: Final = 90
+"""The number of newest results per scenario that pages read.
+
+All pages share it, so that they name the same suspects.
+"""
+
+
+def find_explaining_change(changes: Sequence[LastingChange], failed: PastScenario) -> LastingChange | None:
+    """Return the lasting change for the worse that explains a failure, or None.
+
+    A change in the failure rate takes precedence over a change in the time of a failed objective.
+    """
+    on_branch = [one for one in changes if one.branch == branch_of(failed)]
+    missed = {objective.name for run in failed.runs for objective in run.objectives if objective.verdict == "fail"}
+    for objective in ("", *sorted(missed)):
+        newest = next((one for one in on_branch if one.objective == objective), None)
+        if newest is not None and newest.up:
+            return newest
+    return None

@@ -8,8 +8,7 @@ from __future__ import annotations
 from types import MappingProxyType
 from typing import Final
 
-from meshkit_chaos.yaml_loading.lint_rule_type import Rule
-from meshkit_chaos.yaml_loading.non_scenario_lint_rules import OTHER_FILE_RULES
+from meshkit_chaos.yaml_loading.non_scenario_lint_rules import OTHER_FILE_RULES, Rule
 
 _TABLE: Final = (
     Rule(

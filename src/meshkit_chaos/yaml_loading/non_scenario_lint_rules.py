@@ -1,10 +1,27 @@
-"""The lint rules for scenario tests, gate policies, overrides and notification routes."""
+"""The type of a lint rule, and the rules for files other than scenario and environment files."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.yaml_loading.lint_rule_type import Rule
+from msgspec import Struct
+
+from meshkit_chaos.errors import Severity
+
+
+class Rule(Struct, frozen=True, kw_only=True):
+    """A lint rule: its id, name and reason, with an incorrect and a correct example.
+
+    ``severity`` is the default. If a rule can be either an error or a warning, ``reason`` explains when.
+    """
+
+    id: str
+    name: str
+    reason: str
+    bad: str
+    good: str
+    severity: Severity = "error"
+
 
 OTHER_FILE_RULES: Final = (
     Rule(

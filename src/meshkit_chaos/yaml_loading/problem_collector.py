@@ -13,10 +13,9 @@ from msgspec import Struct
 
 from meshkit_chaos.errors import Problem, Severity
 from meshkit_chaos.yaml_loading.lint_rule_catalogue import RULES
-from meshkit_chaos.yaml_loading.model_lookup_by_path import KeyPath
 from meshkit_chaos.yaml_loading.name_suggestions import close_names
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
-from meshkit_chaos.yaml_loading.validation_errors import line_and_column
+from meshkit_chaos.yaml_loading.validation_errors import KeyPath, line_and_column
 
 MAX_NAME_COMPARISONS: Final = 20_000
 

@@ -26,10 +26,8 @@ from yaml.events import (
 )
 
 from meshkit_chaos.errors import Problem
-from meshkit_chaos.yaml_loading.accidental_comments import AccidentalComments, double_quote
-from meshkit_chaos.yaml_loading.file_encoding_checks import decode_yaml_text
-from meshkit_chaos.yaml_loading.yaml_scalars import UnusableNumberError, resolve_scalar
-from meshkit_chaos.yaml_loading.yaml_syntax_errors import Loader, diagnose_space_in_key, syntax_problem
+from meshkit_chaos.yaml_loading.yaml_scalars import AccidentalComments, UnusableNumberError, double_quote, resolve_scalar
+from meshkit_chaos.yaml_loading.yaml_syntax_errors import Loader, decode_yaml_text, diagnose_space_in_key, syntax_problem
 
 MAX_DEPTH: Final = 50
 MAX_NODES: Final = 200_000

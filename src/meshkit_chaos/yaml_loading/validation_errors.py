@@ -1,4 +1,4 @@
-"""Conversion of pydantic validation errors into problems with a file position, a message and a hint.
+"""Convert pydantic's errors into problems with a position and a hint, using the model at each error's key path.
 
 Hints suggest the closest valid name for a misspelt key or value.
 """
@@ -6,18 +6,82 @@ Hints suggest the closest valid name for a misspelt key or value.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+import types
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Annotated, Any, Final, Union, get_args, get_origin
 
+from pydantic import Tag
+from pydantic.fields import FieldInfo
 from pydantic_core import ErrorDetails, ValidationError
 
 from meshkit_chaos.errors import Problem
 from meshkit_chaos.yaml_loading.field_types import TAG_PREFIX, describe_value, format_flow_yaml
-from meshkit_chaos.yaml_loading.model_lookup_by_path import KeyPath, fields_by_key, model_at
 from meshkit_chaos.yaml_loading.name_suggestions import close_names
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
 from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode
 from meshkit_chaos.yaml_loading.yaml_scalars import format_list_item
+
+KeyPath = tuple[str | int, ...]
+"""The mapping keys and list indices that lead to a value in a YAML file."""
+
+
+def model_at(model: type[StrictModel], place: KeyPath) -> type[StrictModel] | None:
+    """Return the nested model at a key path, or None if the path does not lead to a model."""
+    annotation: Any = model
+    for part in place:
+        annotation = _child_annotation(annotation, part)
+        if annotation is None:
+            return None
+    return next((found for found in _union_variants(annotation) if _is_model(found)), None)
+
+
+def fields_by_key(model: type[StrictModel]) -> dict[str, FieldInfo]:
+    """Return the fields of a model, keyed by their names in YAML."""
+    model.model_rebuild()  # resolves forward references if the model has not been built by itself yet
+    return {field.alias or name: field for name, field in model.model_fields.items()}
+
+
+def _child_annotation(annotation: Any, part: str | int) -> Any:
+    """Return the type that one step of a pydantic error path (a key, list index or union tag) leads to, or None."""
+    if isinstance(part, str) and part.startswith(TAG_PREFIX):
+        return _variant_with_tag(annotation, part)
+    for form in _union_variants(annotation):
+        if _is_model(form):
+            if field := fields_by_key(form).get(str(part)):
+                return field.annotation
+        elif get_origin(form) is list and isinstance(part, int):
+            return get_args(form)[0]
+        elif get_origin(form) is dict and isinstance(part, str):
+            return get_args(form)[1]
+    return None
+
+
+def _union_variants(annotation: Any) -> Iterator[Any]:
+    """Yield each type that an annotation allows, with unions flattened and ``Annotated`` removed."""
+    origin = get_origin(annotation)
+    if origin is Annotated:
+        yield from _union_variants(get_args(annotation)[0])
+    elif origin in {Union, types.UnionType}:
+        for form in get_args(annotation):
+            yield from _union_variants(form)
+    else:
+        yield annotation
+
+
+def _variant_with_tag(annotation: Any, tag: str) -> Any:
+    origin = get_origin(annotation)
+    if origin is Annotated:
+        if Tag(tag) in get_args(annotation):
+            return annotation
+        return _variant_with_tag(get_args(annotation)[0], tag)
+    if origin in {Union, types.UnionType}:
+        return next((found for form in get_args(annotation) if (found := _variant_with_tag(form, tag)) is not None), None)
+    return None
+
+
+def _is_model(annotation: Any) -> bool:
+    return isinstance(annotation, type) and issubclass(annotation, StrictModel)
+
 
 _MAX_REPORTED: Final = 200
 """More problems would not help the author, and finding suggestions for 100,000 of them takes seconds."""

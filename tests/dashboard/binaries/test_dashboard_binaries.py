@@ -5,8 +5,7 @@ from __future__ import annotations
 import pytest
 from gate_builders import HOUR, NOW
 
-from meshkit_chaos.dashboard.binaries.page import build_binary_sections
-from meshkit_chaos.dashboard.binaries.size_chart import format_byte_size
+from meshkit_chaos.dashboard.binaries.size_chart import build_binary_sections, format_byte_size
 from meshkit_chaos.history.data_model import DeployedExecutable
 
 

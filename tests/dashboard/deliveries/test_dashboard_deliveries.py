@@ -14,7 +14,7 @@ from meshkit_chaos.dashboard.notification_status.page import MAX_ROWS, NEWEST_DE
 from meshkit_chaos.dashboard.page_router import Site
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction
-from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.notify.sparkline import Message
 
 
 def make_delivery(number: int, state: DeliveryState = "delivered", *, title: str = "About") -> Delivery:

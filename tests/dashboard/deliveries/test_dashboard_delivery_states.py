@@ -12,7 +12,7 @@ from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
 from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
 from meshkit_chaos.dashboard.notification_status.page import STATE_MEANINGS, build_deliveries_page
 from meshkit_chaos.notify.delivery_types import DROPPED, Delivery, DeliveryState, NotifyAction, Receipt
-from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.notify.sparkline import Message
 
 
 def make_delivery(state: DeliveryState, *, channel: str = "chat", **changes: Any) -> Delivery:

@@ -15,14 +15,14 @@ from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.cache import CachedReader
 from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, DashboardSettings, DataSources
 from meshkit_chaos.dashboard.page_router import PAGES, Site
-from meshkit_chaos.dashboard.results_grid.page import render_all_grid_subpages
+from meshkit_chaos.dashboard.results_grid.results_table import render_all_grid_subpages
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.pagination import find_page_span, iter_page_starts, paginate_rows
+from meshkit_chaos.dashboard.shared.night_columns import find_page_span, iter_page_starts, paginate_rows
 from meshkit_chaos.dashboard.static_export import export_site
 from meshkit_chaos.gate.policy_data_model import Policy
 from meshkit_chaos.history.data_model import OverviewReader, PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
+from meshkit_chaos.trends.lasting_change_summaries import SCENARIO_RESULTS
 
 SCENARIO_COUNT = 2000
 FAILING_SCENARIO = "module-7-holds-through-a-fault-0007"

@@ -10,7 +10,7 @@ from meshkit_chaos.dashboard.release_readiness.answers import answer_branches, a
 from meshkit_chaos.history.data_model import RunContext
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Receipt
 from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.notify.sparkline import Message
 
 ALL = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: ['*']}]\n"
 SHADOW = ALL.replace("['*']}", "[leader-killed]}, {id: trial, scenarios: [new], mode: shadow}")

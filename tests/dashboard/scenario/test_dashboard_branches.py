@@ -15,7 +15,7 @@ from meshkit_chaos.dashboard.scenario.result_rows import build_result_rows, desc
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.trends.results_by_branch import group_by_branch
+from meshkit_chaos.trends.display_formats import group_by_branch
 
 MAIN = {"version": "1.1", "branch": "main"}
 RELEASE = {"version": "1.0", "branch": "release/1.0"}

@@ -10,8 +10,7 @@ from gate_builders import NOW, make_history, make_overrides, make_result, make_r
 from meshkit_chaos.clock import ManualClock
 from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
 from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.search.entries import MAX_MATCHES, VISIBLE_ENTRIES
-from meshkit_chaos.dashboard.search.page import build_search_page
+from meshkit_chaos.dashboard.search.page import MAX_MATCHES, VISIBLE_ENTRIES, build_search_page
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
 from meshkit_chaos.gate.override_data_model import Overrides
@@ -19,7 +18,7 @@ from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Receipt
-from meshkit_chaos.notify.message_content import Message
+from meshkit_chaos.notify.sparkline import Message
 
 
 def make_ticket_delivery(url: str = "https://forge/issues/7") -> Delivery:

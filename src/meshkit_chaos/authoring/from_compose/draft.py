@@ -11,9 +11,8 @@ from typing import Any, Final
 
 import yaml
 
-from meshkit_chaos.authoring.from_compose.project_reader import UserProject
 from meshkit_chaos.authoring.from_compose.service_layout import Layout
-from meshkit_chaos.authoring.from_compose.services import Service
+from meshkit_chaos.authoring.from_compose.services import Service, UserProject
 from meshkit_chaos.environments.kinds.compose.containers import to_member_name
 
 ENVIRONMENT_FILE: Final = "chaos-environment.yaml"

@@ -10,8 +10,13 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft
-from meshkit_chaos.authoring.from_compose.known_servers import SERVERS, ports_as, server_of
-from meshkit_chaos.authoring.from_compose.service_layout import CREATES_REDIS_CLUSTER, container_names
+from meshkit_chaos.authoring.from_compose.service_layout import (
+    CREATES_REDIS_CLUSTER,
+    SERVERS,
+    container_names,
+    ports_as,
+    server_of,
+)
 from meshkit_chaos.authoring.from_compose.services import Service
 from meshkit_chaos.authoring.scenario_pack_lookup import Pack
 from meshkit_chaos.errors import UsageError

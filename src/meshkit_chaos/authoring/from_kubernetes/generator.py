@@ -10,11 +10,9 @@ from typing import Final
 
 from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, format_keys
 from meshkit_chaos.authoring.from_compose.generator import find_fitting_packs
-from meshkit_chaos.authoring.from_compose.known_servers import is_tool, server_of
 from meshkit_chaos.authoring.from_compose.pack_adaptation import ADAPTERS, rewrite
-from meshkit_chaos.authoring.from_compose.service_layout import Layout
-from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Snapshot
-from meshkit_chaos.authoring.from_kubernetes.containers import Container, read_containers, reference_of
+from meshkit_chaos.authoring.from_compose.service_layout import Layout, is_tool, server_of
+from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Container, Snapshot, read_containers, reference_of
 from meshkit_chaos.authoring.from_kubernetes.pack_adaptation import PACKS, adapt_pack
 from meshkit_chaos.authoring.from_kubernetes.starter_scenarios import add_starter_scenarios
 from meshkit_chaos.authoring.scenario_pack_lookup import Pack

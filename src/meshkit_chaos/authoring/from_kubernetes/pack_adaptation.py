@@ -9,10 +9,9 @@ from typing import Final
 import yaml
 
 from meshkit_chaos.authoring.from_compose.draft import Draft
-from meshkit_chaos.authoring.from_compose.known_servers import server_of
 from meshkit_chaos.authoring.from_compose.pack_adaptation import add_pack, add_pack_files, rewrite
-from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Snapshot
-from meshkit_chaos.authoring.from_kubernetes.containers import Container, reference_of
+from meshkit_chaos.authoring.from_compose.service_layout import server_of
+from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Container, Snapshot, reference_of
 from meshkit_chaos.authoring.from_kubernetes.starter_scenarios import find_metrics
 from meshkit_chaos.authoring.scenario_pack_lookup import Pack
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig

@@ -21,7 +21,7 @@ from meshkit_chaos.history.timeline import branch_of, is_same_commit
 from meshkit_chaos.text_formatting import format_list
 from meshkit_chaos.trends.comparison import Difference, compare_results
 from meshkit_chaos.trends.display_formats import format_build_name, format_minute
-from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
+from meshkit_chaos.trends.lasting_change_summaries import SCENARIO_RESULTS
 
 RELEASE_PREFIX: Final = "release:"
 RUN_PREFIX: Final = "run:"

@@ -15,7 +15,7 @@ from meshkit_chaos.history.overview_table_cells import slowness_key
 from meshkit_chaos.history.result_grouping_by_cluster import deciding_result, with_failing_cluster
 from meshkit_chaos.history.timeline import branch_of, committed_results, is_same_build, split_off_late_runs
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
+from meshkit_chaos.trends.lasting_change_summaries import SCENARIO_RESULTS
 
 VerdictOrMissing = VerdictName | Literal["missing"]
 

@@ -21,7 +21,7 @@ from meshkit_chaos.dashboard.notification_status.failure_notices import (
     web_link,
 )
 from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.pagination import MAX_PAGE_BYTES, paginate_rows
+from meshkit_chaos.dashboard.shared.night_columns import MAX_PAGE_BYTES, paginate_rows
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.delivery_types import OPEN_STATES, Delivery, DisplayState, Receipt
 from meshkit_chaos.report.text_escaping import one_line, truncate

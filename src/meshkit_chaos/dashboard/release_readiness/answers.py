@@ -29,7 +29,7 @@ from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, name_key
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_count
-from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
+from meshkit_chaos.trends.lasting_change_summaries import SCENARIO_RESULTS
 
 Status = Literal["regressed", "fail", "undecided", "missing", "stale", "waived", "pass"]
 """The values of the label ``standing`` in the metrics."""

@@ -24,8 +24,13 @@ from meshkit_chaos.report import svg_elements
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.text_formatting import format_duration, format_measured_time
 from meshkit_chaos.trends.display_formats import build_compare_url, short_build_name
-from meshkit_chaos.trends.lasting_change_summaries import describe_no_suspect, find_lasting_changes, runs_oldest_first
-from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS, find_explaining_change
+from meshkit_chaos.trends.lasting_change_summaries import (
+    SCENARIO_RESULTS,
+    describe_no_suspect,
+    find_explaining_change,
+    find_lasting_changes,
+    runs_oldest_first,
+)
 
 TREND_RESULTS: Final = 30
 _TREND_HEIGHT: Final = 36.0

@@ -14,7 +14,7 @@ from typing import Final
 from markupsafe import Markup
 from msgspec import Struct
 
-from meshkit_chaos.dashboard.run.log_alignment import LogLine, MemberLog, RunClock, parse_member_log
+from meshkit_chaos.dashboard.run.log_line_parser import LogLine, MemberLog, RunClock, parse_member_log
 from meshkit_chaos.dashboard.run.log_volume_chart import Lane, draw_log_lanes
 from meshkit_chaos.history.member_log_archives import LogArchive, LogFileInfo
 from meshkit_chaos.report.chart_axes import TimeAxis

@@ -27,7 +27,7 @@ from meshkit_chaos.history.scenario_renames import current_ids, without_renames
 from meshkit_chaos.history.timeline import branch_of, short_branch
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.trends.display_formats import format_minute, format_time_suffix, short_subject_name
-from meshkit_chaos.trends.suspect_builds import SCENARIO_RESULTS
+from meshkit_chaos.trends.lasting_change_summaries import SCENARIO_RESULTS
 
 OLDER_PER_PAGE: Final = 200
 """The number of results on each page of older results."""

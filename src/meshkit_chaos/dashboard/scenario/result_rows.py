@@ -18,8 +18,7 @@ from meshkit_chaos.history.result_grouping_by_cluster import prefix_with_cluster
 from meshkit_chaos.history.timeline import branch_of
 from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.text_formatting import format_count, format_list, format_measured_time
-from meshkit_chaos.trends.display_formats import format_build_name, format_day, format_minute
-from meshkit_chaos.trends.results_by_branch import format_branch_name
+from meshkit_chaos.trends.display_formats import format_branch_name, format_build_name, format_day, format_minute
 
 MAX_RUN_LINKS: Final = 4
 """The number of runs per result that get their own link, failed runs first.

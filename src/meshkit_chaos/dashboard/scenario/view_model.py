@@ -38,16 +38,22 @@ from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
 from meshkit_chaos.notify.delivery_types import Delivery
 from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.trends.display_formats import format_build_name, format_failure_rate, format_minute
+from meshkit_chaos.trends.display_formats import (
+    BranchResults,
+    format_build_name,
+    format_failure_rate,
+    format_minute,
+    group_by_branch,
+    run_failure_flags,
+)
 from meshkit_chaos.trends.lasting_change_summaries import (
     LastingChange,
     RunWithResult,
     describe_suspects,
+    find_explaining_change,
     find_lasting_changes,
     runs_oldest_first,
 )
-from meshkit_chaos.trends.results_by_branch import BranchResults, group_by_branch, run_failure_flags
-from meshkit_chaos.trends.suspect_builds import find_explaining_change
 
 MAX_DRAWN_RUNS: Final = 200
 """The number of newest runs in a chart. Changes and statistics cover all runs."""

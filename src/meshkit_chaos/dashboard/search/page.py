@@ -1,4 +1,4 @@
-"""The Search page, which finds scenarios, modules, owners, builds, runs, overrides, decisions and messages.
+"""The Search page. The server returns whatever has all words of a query, and an export has an index that the browser searches.
 
 The server returns everything that contains all words of the query. Without a query, and in an export, the page contains an
 index that is searched in the browser. Entries that do not fit are counted.
@@ -7,36 +7,175 @@ index that is searched in the browser. Entries that do not fit are counted.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from fnmatch import fnmatchcase
 from typing import Final
 from urllib.parse import quote
 
 from msgspec import Struct
 
 from meshkit_chaos.dashboard.data_sources import RECENT_DELIVERIES, DataSources
+from meshkit_chaos.dashboard.gate.decision_log import MAX_ENTRIES, LogEntryRow, build_entry_row
 from meshkit_chaos.dashboard.notification_status.failure_notices import load_deliveries, ticket_name, web_link
-from meshkit_chaos.dashboard.search.entries import (
-    SearchEntry,
-    SearchGroup,
-    group_fitting_entries,
-    group_matching_entries,
-    join_details,
-    shorten_text,
-)
-from meshkit_chaos.dashboard.search.override_entries import (
-    build_decision_entries,
-    build_override_entries,
-    collect_override_tickets,
-    tickets_for_scenario,
-)
 from meshkit_chaos.dashboard.shared import page_url_paths
 from meshkit_chaos.gate.audit_log import LogEntry
 from meshkit_chaos.gate.override_data_model import Override
 from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
 from meshkit_chaos.notify.delivery_types import Delivery
-from meshkit_chaos.report.text_escaping import one_line
+from meshkit_chaos.report.text_escaping import one_line, truncate
 from meshkit_chaos.scenario.owner_and_tag_matching import first_spellings, name_key
 from meshkit_chaos.text_formatting import format_count
-from meshkit_chaos.trends.display_formats import format_minute
+from meshkit_chaos.trends.display_formats import format_day, format_minute
+
+MAX_MATCHES: Final = 200
+"""The maximum number of search results of one kind."""
+VISIBLE_ENTRIES: Final = 12
+"""The number of entries in a group that are initially visible. The rest are collapsed."""
+_MAX_TEXT_LENGTH: Final = 120
+_ENTRY_MARKUP_BYTES: Final = 40
+
+
+class SearchEntry(Struct, frozen=True, kw_only=True):
+    """A searchable link on the search page. ``detail`` holds additional text that searches match against."""
+
+    title: str
+    href: str
+    detail: str = ""
+
+    @property
+    def text(self) -> str:
+        """The normalized title and detail, which search words are matched against."""
+        return name_key(f"{self.title} {self.detail}")
+
+    @property
+    def size(self) -> int:
+        """The approximate size of the entry on the page, in bytes."""
+        return (
+            len(self.title.encode("utf-8", "replace"))
+            + len(self.detail.encode("utf-8", "replace"))
+            + len(self.href)
+            + _ENTRY_MARKUP_BYTES
+        )
+
+
+class SearchGroup(Struct, frozen=True, kw_only=True):
+    """The search entries of one kind. ``left`` is the number of entries that did not fit on the page."""
+
+    noun: str
+    entries: tuple[SearchEntry, ...]
+    left: int = 0
+
+    @property
+    def in_sight(self) -> tuple[SearchEntry, ...]:
+        """The entries that are visible without expanding the group."""
+        return self.entries[: len(self.entries) - len(self.behind)]
+
+    @property
+    def behind(self) -> tuple[SearchEntry, ...]:
+        """The collapsed entries. A single entry is never collapsed, because the toggle also takes up a line."""
+        return self.entries[VISIBLE_ENTRIES:] if len(self.entries) > VISIBLE_ENTRIES + 1 else ()
+
+
+def group_matching_entries(noun: str, entries: Iterable[SearchEntry], words: Sequence[str]) -> SearchGroup:
+    """Return a group of the entries that contain all the words, limited to ``MAX_MATCHES``."""
+    matches = [one for one in entries if all(word in one.text for word in words)]
+    return SearchGroup(noun=noun, entries=tuple(matches[:MAX_MATCHES]), left=max(0, len(matches) - MAX_MATCHES))
+
+
+def group_fitting_entries(noun: str, candidates: Iterable[SearchEntry], max_bytes: int) -> SearchGroup:
+    """Return a group of the leading entries that fit into ``max_bytes``, with a count of the rest."""
+    entries: list[SearchEntry] = []
+    omitted = 0
+    for entry in candidates:
+        max_bytes -= entry.size
+        if max_bytes >= 0:
+            entries.append(entry)
+        else:
+            omitted += 1
+    return SearchGroup(noun=noun, entries=tuple(entries), left=omitted)
+
+
+def shorten_text(text: str) -> str:
+    """Reduce text to one line that is short enough for a search entry."""
+    return truncate(one_line(text), _MAX_TEXT_LENGTH)
+
+
+def join_details(parts: Iterable[str]) -> str:
+    """Shorten the non-empty parts and join them with middle dots."""
+    return " · ".join(shorten_text(part) for part in parts if part)
+
+
+# Search entries for overrides, which can be found by ticket, scenario, person or reason.
+#
+# The entries come from both the overrides and the gate log, so that deleted overrides can still be found. They link to the Gate
+# page.
+
+
+def build_override_entries(overrides: Iterable[Override], *, page_path: str) -> Iterator[SearchEntry]:
+    """Yield a search entry for each override, linking to its row on the Gate page."""
+    gate = page_url_paths.relative(page_url_paths.GATE, page_path=page_path)
+    for override in overrides:
+        terms = f"accepted {override.accept}, until {format_day(override.expires)}"
+        people = f"{override.author}, approved by {override.approver}"
+        yield SearchEntry(
+            title=shorten_text(f"{override.ticket}: {override.scenario}, {override.objective}"),
+            href=f"{gate}#{page_url_paths.override_anchor(override.digest)}",
+            detail=join_details((terms, override.reason, people, override.id, *override.subject.values())),
+        )
+
+
+def build_decision_entries(log: Sequence[LogEntry], *, page_path: str) -> Iterator[SearchEntry]:
+    """Yield a search entry for each gate log entry that used or added an override, newest first.
+
+    Only the newest log entries have an anchor on the Gate page.
+    """
+    gate = page_url_paths.relative(page_url_paths.GATE, page_path=page_path)
+    listed = {entry.seq for entry in log[-MAX_ENTRIES:]}
+    for entry in reversed(log):
+        details = _describe_overrides(entry)
+        if details:
+            row = build_entry_row(entry)
+            href = f"{gate}#{page_url_paths.entry_anchor(entry.seq)}" if entry.seq in listed else gate
+            yield SearchEntry(title=_format_title(row), href=href, detail=join_details((*details, row.build, row.sentence)))
+
+
+def collect_override_tickets(overrides: Iterable[Override], log: Iterable[LogEntry]) -> tuple[tuple[str, str], ...]:
+    """Return the distinct pairs of ticket and scenario pattern from the overrides and the gate log.
+
+    Collecting them up front means that a long log is read only once.
+    """
+    logged = ((str(one.get("ticket", "")), one.get("scenario")) for one in map(_added_override, log))
+    current = ((one.ticket, one.scenario) for one in overrides)
+    return tuple(
+        dict.fromkeys((ticket, scenarios) for ticket, scenarios in (*current, *logged) if ticket and isinstance(scenarios, str))
+    )
+
+
+def tickets_for_scenario(scenario: str, tickets: Iterable[tuple[str, str]]) -> tuple[str, ...]:
+    """Return the ticket references of the gate overrides that cover a scenario.
+
+    ``tickets`` holds pairs of a ticket and a scenario glob, from ``collect_override_tickets``.
+    """
+    return tuple(dict.fromkeys(ticket for ticket, scenarios in tickets if fnmatchcase(scenario, scenarios)))
+
+
+def _format_title(row: LogEntryRow) -> str:
+    """Format the time and the outcome of a gate log entry as the title of a search entry."""
+    return f"{row.when}: {row.what}"
+
+
+def _describe_overrides(entry: LogEntry) -> list[str]:
+    """Describe each override that a gate log entry used or added."""
+    used = [one for one in entry.mappings("overrides") if one.get("refusal") == ""]
+    uses = [f"{one.get('id')} {one.get('sentence')}" for one in used] if entry.kind == "decision" else []
+    added = _added_override(entry)
+    return [*uses, *([" ".join(str(added.get(key, "")) for key in ("ticket", "scenario", "id"))] if added else [])]
+
+
+def _added_override(entry: LogEntry) -> dict[str, object]:
+    """Return the override that a gate log entry added, or an empty dict for any other entry."""
+    override = entry.body.get("override") if entry.kind == "override" else None
+    return override if isinstance(override, dict) else {}
+
 
 _INDEXED_BUILDS: Final = 500
 _MAX_RUN_IDS: Final = 5

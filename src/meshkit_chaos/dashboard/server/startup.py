@@ -13,12 +13,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.dashboard.data_source_assembly import LiveSources, build_sources, fingerprint_inputs
+from meshkit_chaos.dashboard.data_source_assembly import LiveSources, build_sources, fingerprint_inputs, preload_msgspec_types
 from meshkit_chaos.dashboard.release_readiness.answers import answer_branches
-from meshkit_chaos.dashboard.server.thread_safe_evidence_reads import preload_msgspec_types
 from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher
 from meshkit_chaos.errors import CannotRun, ChaosError
-from meshkit_chaos.history.project_store_opener import open_project_history
+from meshkit_chaos.history.storage_url_opener import open_project_history
 from meshkit_chaos.logs import logger
 
 if TYPE_CHECKING:

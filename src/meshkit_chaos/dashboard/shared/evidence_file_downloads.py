@@ -13,8 +13,7 @@ from msgspec import Struct
 
 from meshkit_chaos.errors import HistoryProblem
 from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.evidence_archives import is_ulid, unpack_bundle
-from meshkit_chaos.history.evidence_file_classification import digest
+from meshkit_chaos.history.evidence_archives import digest, is_ulid, unpack_bundle
 from meshkit_chaos.history.file_store import FileStore, try_read
 from meshkit_chaos.history.index_locks_and_writes import bundle_of
 from meshkit_chaos.history.index_reader import IndexReader

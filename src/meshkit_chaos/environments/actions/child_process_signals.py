@@ -18,7 +18,7 @@ from meshkit_chaos.environments.actions.process_table import ListedProcess
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, signal_took_effect
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import ProcessHit
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 from meshkit_chaos.slo import Duration
 
 _TARGETS_DIR: Final = "hit"

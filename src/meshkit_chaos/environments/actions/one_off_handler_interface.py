@@ -14,7 +14,7 @@ from typing import Protocol, TypeVar
 from meshkit_chaos.environments.actions.process_table import ProcessTable
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 from meshkit_chaos.network.namespace_control_client import Streams
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.slo import Check, CheckResult, Duration

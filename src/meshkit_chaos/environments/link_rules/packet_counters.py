@@ -1,8 +1,10 @@
-"""Evidence from the counters of a network fault's rules: the packets that it affected, and those that escaped it."""
+"""The script of the helper that installs rules in a network namespace, and the evidence from their counters."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from importlib.resources import files
+from typing import Final
 
 from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import (
     DISCARD_QUEUE,
@@ -12,6 +14,8 @@ from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import (
     layer_key_of_table,
 )
 from meshkit_chaos.faults import PacketCounts
+
+NETWORK_HELPER_SCRIPT: Final = files(__package__).joinpath("network_helper.sh").read_text(encoding="utf-8")
 
 
 def find_detour(layer: LinkLayer, found: Mapping[str, InstalledRules]) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from meshkit_chaos.notify.channels.mail.sender import Email
 from meshkit_chaos.notify.channels.mail.settings import lint_mail_address
 from meshkit_chaos.notify.channels.settings_base_class import Channel
-from meshkit_chaos.notify.scenario_owner_handles import Owner
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
 from meshkit_chaos.yaml_loading.field_types import Line, optional_key
 from meshkit_chaos.yaml_loading.problem_collector import Location
 from meshkit_chaos.yaml_loading.strict_model import StrictModel

@@ -8,11 +8,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from meshkit_chaos.clock import Clock
-from meshkit_chaos.metric_collection.metrics_server_auth import SourceSecrets
+from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
 from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules, Owner
 from meshkit_chaos.notify.http_client import ChannelHttpClient, open_http_client
-from meshkit_chaos.notify.scenario_owner_handles import Owner
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,8 +10,7 @@ from typing import Final
 
 from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
-from meshkit_chaos.scenario.model import FaultStep, Scenario
+from meshkit_chaos.scenario.model import FaultStep, PlanRejection, Scenario
 from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES
 from meshkit_chaos.slo import Duration
 

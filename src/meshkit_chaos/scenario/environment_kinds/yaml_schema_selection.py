@@ -8,8 +8,8 @@ from meshkit_chaos.errors import PluginError
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, file_format_of, is_known_kind, packages_of_kind
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import EnvironmentText
 from meshkit_chaos.yaml_loading.field_types import required_key
-from meshkit_chaos.yaml_loading.model_lookup_by_path import fields_by_key
 from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.yaml_loading.validation_errors import fields_by_key
 
 
 def select_grammar(data: Any, at: Location) -> tuple[type[EnvironmentText], Any] | None:

@@ -6,8 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.scenario.injection_to_slo_mapping import injections_evaluated_by
-from meshkit_chaos.scenario.model import FaultStep
+from meshkit_chaos.scenario.model import FaultStep, injections_evaluated_by
 from meshkit_chaos.scenario.yaml_to_model.indicators import AnalysedIndicator
 from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft
 from meshkit_chaos.slo import Duration, Objective

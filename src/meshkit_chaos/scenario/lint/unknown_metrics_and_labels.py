@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.promql import Labels, Matcher, Query, Selector
-from meshkit_chaos.promql.grafana_variables import find_variables
+from meshkit_chaos.promql.query_text_preprocessing import find_variables
 from meshkit_chaos.promql.syntax_tree import Aggregation, walk
 from meshkit_chaos.yaml_loading.problem_collector import Location
 

@@ -12,18 +12,17 @@ from typing import Final, assert_never
 from meshkit_chaos.faults import CATALOGUE, names_in
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.health_check_lint import lint_check
-from meshkit_chaos.scenario.infeasibility_reason import RejectionFinder
 from meshkit_chaos.scenario.lint.objectives import lint_multiple_series, lint_objectives
 from meshkit_chaos.scenario.lint.probe_usage_in_queries import connect_only_probes
-from meshkit_chaos.scenario.lint.risks import report_risk
 from meshkit_chaos.scenario.lint.similar_names import lint_name_spellings
 from meshkit_chaos.scenario.lint.steps import lint_role, lint_steps
-from meshkit_chaos.scenario.lint.workloads import lint_workload_objectives
+from meshkit_chaos.scenario.lint.workloads import lint_workload_objectives, report_risk
 from meshkit_chaos.scenario.model import (
     CheckPrerequisite,
     FaultStep,
     MembersPrerequisite,
     ParallelStep,
+    RejectionFinder,
     RepeatStep,
     RevertStep,
     Step,

@@ -1,15 +1,26 @@
-"""Lint rules for the way in which scenarios use workloads."""
+"""Lint how scenarios use workloads, and report risks that the environment has not accepted."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from meshkit_chaos.scenario.lint.risks import report_risk
+from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, RiskName
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.scenario.yaml_to_model.indicators import LintContext, find_workload
 from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft
 from meshkit_chaos.yaml_loading.problem_collector import Location
+
+
+def report_risk(
+    at: Location, rule: str, message: str, *, hint: str, risk: RiskName, environment: EnvironmentDescription | None
+) -> None:
+    """Report an error, or a warning if the environment accepts the risk or is unknown."""
+    if environment is None or risk in (environment.accepted_risks or ()):
+        at.report(rule, message, hint=hint, severity="warning")
+    else:
+        at.report(rule, message, hint=f"{hint}; to run anyway, add `accept_risks: [{risk}]` to {environment.path}")
+
 
 _DATA_LOSING_FAULTS: Final = ("power-loss", "corrupt-file", "upgrade")
 

@@ -1,33 +1,136 @@
-"""The schema of the keys that environment files of every kind share, version 1."""
+"""The YAML keys that all kinds of environment share, including custom actions and ``upgrade``."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Annotated, Any, Generic, TypeVar
+from typing import Annotated, Any, Generic, Literal, TypeVar
 
 from pydantic import Discriminator, Field, Tag, model_validator
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, JoinedTemplate, RiskName
-from meshkit_chaos.scenario.yaml_schema.custom_actions import NamedLeverText
+from meshkit_chaos.scenario.environment_file_model import (
+    EnvironmentDescription,
+    JoinedTemplate,
+    NamedLeverDescription,
+    RiskName,
+)
+from meshkit_chaos.scenario.metrics_server_settings import LAST_RELEASE, UNCHANGED, UpgradeSettings, VersionSettings
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import ArgumentList, CheckText
 from meshkit_chaos.scenario.yaml_schema.metric_sources import MetricsText, TlsText
 from meshkit_chaos.scenario.yaml_schema.shared_process_keys import Files, Ports, ReadyText, user_key
-from meshkit_chaos.scenario.yaml_schema.upgrade import UpgradeText
 from meshkit_chaos.yaml_loading.field_types import (
     TAG_PREFIX,
     Identifier,
     Line,
+    PositiveDuration,
     Text,
     VariableName,
     Version,
     optional_key,
     required_key,
 )
-from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
+from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field, build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
+
+
+class NamedLeverText(StrictModel):
+    """A custom action. Run it with ``fault: lever``, which later undoes it, or with ``fault: act`` if it has no ``undo``."""
+
+    do: ArgumentList = required_key(
+        "The command that applies the action, as a list of arguments (no shell). May contain templates.",
+        examples=[["meshctl", "drain", "${member.name}"]],
+    )
+    undo: ArgumentList | None = optional_key(
+        "The command that undoes the action. It runs whenever `do` was started, so it must be safe to run if there is "
+        "nothing to undo.",
+        NamedLeverDescription.undo,
+        examples=[["meshctl", "undrain", "${member.name}"]],
+    )
+    check: CheckText = required_key(
+        "A check that succeeds only while the action is in effect. For an action without `undo`, a check that succeeds once "
+        "the action is complete.",
+        examples=[{"command": ["meshctl", "is-drained", "${member.name}"]}],
+    )
+    within: PositiveDuration | None = optional_key(
+        "The timeout for the command, and then again for its check to succeed. The same timeouts apply to the undo.",
+        NamedLeverDescription.within,
+    )
+    simulated: Literal["nothing", "unavailable", "new-leader"] | None = optional_key(
+        "The action's effect in a simulated environment, where no command runs: no visible effect, the member stops "
+        "responding until the undo, or the member hands over its leadership.",
+        NamedLeverDescription.simulated,
+    )
+
+    def value(self) -> NamedLeverDescription:
+        """Convert these YAML settings to the frozen description of a user-defined action."""
+        return build_value(NamedLeverDescription, self, do=self.do, check=self.check.value())
+
+
+class VersionText(StrictModel):
+    """How one version of the members differs from the rest of this file."""
+
+    binaries: dict[Identifier, Line] | None = optional_key(
+        "Other paths for entries of `binaries`, relative to this file. May contain variables.",
+        examples=[{"node": "releases/1.4/node"}],
+    )
+    vars: dict[VariableName, Text] | None = optional_key(
+        "Other values for entries of `vars`, such as a program or an option that was renamed. May contain variables.",
+        examples=[{"etcd": "/usr/bin/etcd"}],
+    )
+    image: Line | None = optional_key(
+        "Another image for the members. If they have different images, it replaces those of the same repository. May contain "
+        "variables and, with `release`, `${release.tag}` and `${release.version}`.",
+        examples=["example/mesh:1.4"],
+    )
+    release: Line | None = optional_key(
+        "Take the old version from the newest git tag that matches this pattern and builds to another digest. `last` matches "
+        "version numbers such as `v1.4.2`.",
+        examples=["last", "mesh-v*"],
+    )
+
+    def value(self) -> VersionSettings:
+        return VersionSettings(
+            binaries=self.binaries or {}, vars=self.vars or {}, image=self.image or "", release=self.release or ""
+        )
+
+
+def _old_version_tag(value: Any) -> str | None:
+    if isinstance(value, dict):
+        return TAG_PREFIX + "version"
+    return TAG_PREFIX + "release" if value == "last-release" else None
+
+
+OldVersionText = Annotated[
+    Annotated[Literal["last-release"], Tag(TAG_PREFIX + "release")] | Annotated[VersionText, Tag(TAG_PREFIX + "version")],
+    Discriminator(
+        _old_version_tag,
+        custom_error_type="union",
+        custom_error_message="a version is last-release, or a mapping with binaries, image, release or vars",
+    ),
+]
+
+
+class UpgradeText(StrictModel):
+    """The two versions of the `upgrade` fault. A version that is omitted is the one that the rest of this file describes."""
+
+    old: OldVersionText | None = optional_key(
+        "The old version, which is deployed for scenarios with an `upgrade` step. `last-release` is short for "
+        "`{release: last}`.",
+        alias="from",
+        examples=["last-release", {"image": "example/mesh:1.4"}],
+    )
+    to: VersionText | None = optional_key(
+        "The new version. Use it alone for a system that is already running.", examples=[{"image": "example/mesh:1.5"}]
+    )
+
+    def value(self) -> UpgradeSettings:
+        new = self.to.value() if self.to is not None else UNCHANGED
+        if isinstance(self.old, str):
+            return UpgradeSettings(old=VersionSettings(release=LAST_RELEASE), new=new)
+        return UpgradeSettings(old=self.old.value() if self.old is not None else UNCHANGED, new=new)
+
 
 MAX_MEMBERS = 200
 

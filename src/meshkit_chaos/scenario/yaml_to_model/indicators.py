@@ -11,12 +11,18 @@ from msgspec.structs import replace
 
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.health_check_lint import lint_check
-from meshkit_chaos.scenario.lint.label_matchers import lint_matchers
-from meshkit_chaos.scenario.lint.probe_usage_in_queries import probe_name_matchers, probes_read_by, reads_only_probes
+from meshkit_chaos.scenario.lint.probe_usage_in_queries import (
+    InvalidQuery,
+    QueryFacts,
+    analyse_query,
+    lint_matchers,
+    probe_name_matchers,
+    probes_read_by,
+    reads_only_probes,
+)
 from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries, lint_query_against_exported
 from meshkit_chaos.scenario.lint.valid_template_variables import template_names_of
 from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES_OF_ANY_KIND, TemplateNames
-from meshkit_chaos.scenario.promql_static_analysis import InvalidQuery, QueryFacts, analyse_query
 from meshkit_chaos.scenario.yaml_schema.scenarios import IndicatorText, ProbeText
 from meshkit_chaos.slo import Band, CommandCheck, Duration, HttpCheck, Indicator, Probe
 from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE, ReadyCheck, WorkloadCheck

@@ -11,7 +11,7 @@ from typing import Final
 
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MetricsSettings
 from meshkit_chaos.scenario.health_check_lint import lint_template, lint_url
-from meshkit_chaos.scenario.lint.label_matchers import lint_grafana_variables
+from meshkit_chaos.scenario.lint.probe_usage_in_queries import InvalidQuery, analyse_query, lint_grafana_variables
 from meshkit_chaos.scenario.metrics_server_settings import (
     BasicAuth,
     ExternalMetrics,
@@ -21,7 +21,6 @@ from meshkit_chaos.scenario.metrics_server_settings import (
     TlsFiles,
 )
 from meshkit_chaos.scenario.placeholder_validation import TemplateNames
-from meshkit_chaos.scenario.promql_static_analysis import InvalidQuery, analyse_query
 from meshkit_chaos.scenario.yaml_schema.metric_sources import GrafanaText, MetricsText, PrometheusText, TlsText
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value, field_default
 from meshkit_chaos.yaml_loading.problem_collector import Location

@@ -21,16 +21,14 @@ from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
-from meshkit_chaos.environments.http_tcp_command_checks import command_result, run_redacted_check
+from meshkit_chaos.environments.http_tcp_command_checks import command_result, role_holders, run_redacted_check
 from meshkit_chaos.environments.kinds.attached.member_spec_resolution import resolve_attached
 from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION
 from meshkit_chaos.environments.protocol import WorkloadClient
-from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution import Secrets, with_absolute_paths
-from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, find_program, kill_orphaned_commands
-from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.template_substitution import render, with_variables
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
@@ -214,7 +212,7 @@ class AttachedEnvironment:
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a client that reaches the members from this machine."""
-        from meshkit_chaos.environments.workload_clients.client_factory import open_client  # noqa: PLC0415  # not in watchdogs
+        from meshkit_chaos.environments.workload_clients.request_client import open_client  # noqa: PLC0415  # not in watchdogs
 
         access = ClientAccess(
             values={name: spec.values for name, spec in self._specs.items()},

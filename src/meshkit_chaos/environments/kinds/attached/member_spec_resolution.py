@@ -7,9 +7,8 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
-from meshkit_chaos.environments.shared_template_variables import INHERITED_VARIABLES, environment_values, joined_values
 from meshkit_chaos.environments.state_directory import MemberSpec
-from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.template_substitution import INHERITED_VARIABLES, environment_values, joined_values, render
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription
 
 _ACCESS_VARIABLES: Final = (

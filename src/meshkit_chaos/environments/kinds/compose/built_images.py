@@ -10,8 +10,8 @@ import re
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
 from meshkit_chaos.environments.kinds.compose.containers import to_member_name
+from meshkit_chaos.environments.kinds.compose.credentials import ComposeModel
 
 _DEFAULT_REGISTRY: Final = r"(?:(?:index\.)?docker\.io/)?(?:library/)?"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.built_images import base_images, with_named_images
-from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
+from meshkit_chaos.environments.kinds.compose.credentials import ComposeModel
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE_OR_BUSY, DockerEngine
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_isolation import map_members_to_services

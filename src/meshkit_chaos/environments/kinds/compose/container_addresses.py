@@ -1,4 +1,4 @@
-"""Resolves ``NAME:PORT``, as containers address each other, to an address that this process can reach.
+"""The names and addresses by which containers and the host reach each other.
 
 If the Engine's networks are on this machine, that is the container's own address. Otherwise (Docker Desktop, rootless, remote)
 it is a published port. Both can change with every start, so they are looked up for each connection.
@@ -11,11 +11,13 @@ import copy
 import errno
 import ipaddress
 import json
+import re
 import socket
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -27,15 +29,41 @@ from meshkit_chaos.environments.kinds.compose.containers import (
     ProjectContainers,
     to_member_name,
 )
-from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import find_engine_address
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
-from meshkit_chaos.environments.kinds.compose.host_addresses import is_this_machine
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, find_engine_address
 from meshkit_chaos.environments.network_vantage_point import HostLocation
 from meshkit_chaos.environments.state_directory import MemberSpec, ports_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.network.namespace_control_client import Streams
 from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay, report_tool_failure
 from meshkit_chaos.network.tcp_connection_opener import connect_to_first
+
+LOOPBACK_NAMES: Final = frozenset({"localhost", "127.0.0.1", "::1", "0.0.0.0"})  # noqa: S104  # nothing listens here
+
+
+def local_addresses() -> set[str]:
+    """Return this machine's IPv4 addresses, without those of the loopback interface. Only Linux lists them."""
+    try:
+        routes = Path("/proc/thread-self/net/fib_trie").read_text(encoding="ascii")
+    except OSError:
+        return set()
+    return set(re.findall(r"-- (?!127\.)(\S+)\n +/32 host LOCAL", routes))
+
+
+def is_this_machine(host: str) -> bool:
+    return host in LOOPBACK_NAMES or host.endswith(".localhost") or host == socket.gethostname() or host in local_addresses()
+
+
+async def find_host_addresses(engine: DockerEngine) -> set[str]:
+    """Return the IP addresses at which containers may reach their host's published ports."""
+    pools = (pool for network in await engine.get("/networks") for pool in network["IPAM"]["Config"] or ())
+    return {pool["Gateway"].partition("/")[0] for pool in pools if pool.get("Gateway")} | local_addresses()
+
+
+def parse_port_range(ports: str | int | None) -> range:
+    """Return the port numbers in a value such as ``8080`` or ``8080-8082``. An empty value or 0 has none."""
+    first, _, last = str(ports or 0).partition("-")
+    return range(max(1, int(first)), int(last or first) + 1)
+
 
 ENGINE: Final = "the Docker Engine"
 _LOOPBACK: Final = "127.0.0.1"

@@ -1,4 +1,4 @@
-"""The places in a Compose project that can hold credentials."""
+"""Reads values from a project as ``compose config`` prints it, including the places that can hold credentials."""
 
 from __future__ import annotations
 
@@ -6,11 +6,33 @@ import json
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
-from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
 from meshkit_chaos.environments.kinds.compose.containers import Container
 from meshkit_chaos.redaction.redactor import Redactor
+from meshkit_chaos.slo import Duration
+
+ComposeModel = dict[str, Any]
+_UNIT_NS: Final = {"h": 3600 * 10**9, "m": 60 * 10**9, "s": 10**9, "ms": 10**6}
+
+
+def parse_duration(text: str) -> Duration:
+    """Parse a duration such as ``1m30.5s``. An empty text is zero."""
+    parts = re.findall(r"([\d.]+)(ms|h|m|s)", text)
+    return Duration(round(sum(float(number) * _UNIT_NS[unit] for number, unit in parts)))
+
+
+def external_names(model: ComposeModel, section: str) -> dict[str, str]:
+    """Return Docker's name for each external network or volume, by its key in the Compose files.
+
+    ``section`` is ``networks`` or ``volumes``.
+    """
+    return {key: one["name"] for key, one in (model.get(section) or {}).items() if one.get("external")}
+
+
+def replica_count(service: ComposeModel) -> int:
+    return int(service.get("scale", (service.get("deploy") or {}).get("replicas", 1)))
+
 
 _MAX_FILE_BYTES: Final = 64 * 1024
 _ASSIGNMENT: Final = re.compile(

@@ -1,29 +1,30 @@
-"""Deployment of a Compose project: installing binaries, creating containers, and removing them again."""
+"""Deploy a Compose project for a run, and remove everything that has its label."""
 
 from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.environments.installed_binaries import copies_of, install_in_thread
-from meshkit_chaos.environments.installed_versions import IMAGE_NAME, VERSIONS, InstalledVersions, in_version
-from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
-from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, external_names
-from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
-from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
-from meshkit_chaos.environments.kinds.compose.data_copies import (
-    DataCopy,
-    copy_to_volume,
-    create_volume,
-    exists_on_host,
-    with_copies,
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.installed_versions import (
+    IMAGE_NAME,
+    VERSIONS,
+    InstalledVersions,
+    copies_of,
+    in_version,
+    install_in_thread,
 )
-from meshkit_chaos.environments.kinds.compose.engine_client import GONE
+from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
+from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
+from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.credentials import ComposeModel, external_names
+from meshkit_chaos.environments.kinds.compose.engine_client import GONE, DockerEngine
+from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_LABEL
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     binaries_directory,
     specs_by_service,
@@ -36,8 +37,14 @@ from meshkit_chaos.environments.kinds.compose.project_isolation import (
     run_service_name,
 )
 from meshkit_chaos.environments.kinds.compose.project_survey import Survey
-from meshkit_chaos.environments.kinds.compose.shared_data import find_missing_sources
-from meshkit_chaos.environments.kinds.compose.teardown import remove_project
+from meshkit_chaos.environments.kinds.compose.shared_data import (
+    DataCopy,
+    copy_to_volume,
+    create_volume,
+    exists_on_host,
+    find_missing_sources,
+    with_copies,
+)
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of
@@ -45,6 +52,65 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import Version
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
+
+# Removal of all containers, networks and volumes that have a project's label.
+#
+# This needs neither Compose nor the Compose files, which may have changed or been deleted.
+
+_RETRY_FOR_NS: Final = 6 * 10**9
+_RETRY_DELAY_S: Final = 0.2
+
+
+async def remove_project(engine: DockerEngine, project: str, *, anonymous: Collection[str], quiet_s: float) -> tuple[str, ...]:
+    """Remove a Compose project's containers, networks and volumes, and describe each one that could not be removed.
+
+    This waits for a Docker Engine that is restarting. ``anonymous`` lists unlabelled volumes, which remain if their container
+    was removed externally. ``quiet_s`` is how long no new resource may appear, because Docker completes the requests of a
+    process that has since been killed.
+    """
+    clock = SystemClock()
+    deadline = clock.monotonic_ns() + _RETRY_FOR_NS
+    while True:
+        try:
+            found, leftovers = await _remove_all_once(engine, project, anonymous)
+            if not found and quiet_s:
+                await asyncio.sleep(quiet_s)
+                found, leftovers = await _remove_all_once(engine, project, anonymous)
+        except EnvironmentProblem as error:
+            found, leftovers = True, [f"project {project} may still be there: {error.message}"]
+        if not found or (leftovers and clock.monotonic_ns() >= deadline):
+            return tuple(leftovers)
+        if leftovers:
+            await asyncio.sleep(_RETRY_DELAY_S)
+
+
+async def _remove_all_once(engine: DockerEngine, project: str, anonymous: Collection[str]) -> tuple[bool, list[str]]:
+    """Try once to remove a Compose project's containers, networks and volumes.
+
+    Returns whether any were found, and an error message for each that remains. ``anonymous`` lists unlabelled volumes.
+    """
+    label = f"{PROJECT_LABEL}={project}"
+    listed = await engine.list_by_label("containers", f"{HELPER_LABEL}={project}") + await engine.list_by_label(
+        "containers", label
+    )
+    errors = await asyncio.gather(
+        *(_remove_resource(engine, "container", resource["Names"][0].lstrip("/"), resource["Id"]) for resource in listed)
+    )
+    rest = [("network", resource["Name"], resource["Id"]) for resource in await engine.list_by_label("networks", label)]
+    rest += [("volume", resource["Name"], resource["Name"]) for resource in await engine.list_by_label("volumes", label)]
+    rest += [("volume", name, name) for name in anonymous if await engine.get(f"/volumes/{name}") is not None]
+    errors += await asyncio.gather(*(_remove_resource(engine, *resource) for resource in rest))
+    return bool(listed or rest), [message for message in errors if message]
+
+
+async def _remove_resource(engine: DockerEngine, kind: str, name: str, key: str) -> str:
+    """Remove one container, network or volume, and return an error message, or "" on success."""
+    try:
+        await (engine.remove_container(key) if kind == "container" else engine.request("DELETE", f"/{kind}s/{key}", allow=GONE))
+    except EnvironmentProblem as error:
+        return f"the {kind} {name} is still there: {error.message}"
+    return ""
+
 
 QUIET_S: Final = 1.0
 """How long the Engine may go on creating resources that a killed Compose process had requested."""

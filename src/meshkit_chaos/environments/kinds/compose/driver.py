@@ -18,9 +18,8 @@ from meshkit_chaos.environments.installed_versions import needs_both_versions
 from meshkit_chaos.environments.kinds.compose.commit_images import build_relocated_images, find_sources
 from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
 from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S
-from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import detect_engine
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S, remove_project
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, detect_engine
 from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironment
 from meshkit_chaos.environments.kinds.compose.fault_requirements import (
     describe_unsupported_faults,
@@ -42,7 +41,6 @@ from meshkit_chaos.environments.kinds.compose.logs import collect_container_logs
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
 from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
-from meshkit_chaos.environments.kinds.compose.teardown import remove_project
 from meshkit_chaos.environments.kinds.compose.version_preparation import prepare_versions, warn_about_mounts
 from meshkit_chaos.environments.kinds.driver import (
     DeploymentReview,

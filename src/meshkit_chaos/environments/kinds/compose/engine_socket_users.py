@@ -10,8 +10,8 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, replica_count
 from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.credentials import ComposeModel, replica_count
 from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import is_part_of_a_run
 from meshkit_chaos.environments.kinds.compose.shared_data import contains, outside_source
 from meshkit_chaos.environments.risks import Risk

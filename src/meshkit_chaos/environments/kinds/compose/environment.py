@@ -20,64 +20,59 @@ from meshkit_chaos.environments.actions.process_table import ListedProcess
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
 from meshkit_chaos.environments.command_allowlist import Allowlist
 from meshkit_chaos.environments.expected_limits import OUTSIDE_LIMIT
-from meshkit_chaos.environments.http_tcp_command_checks import reconnect_unless_member, run_redacted_check
-from meshkit_chaos.environments.installed_binaries import require_unchanged_binaries
+from meshkit_chaos.environments.http_tcp_command_checks import reconnect_unless_member, role_holders, run_redacted_check
+from meshkit_chaos.environments.installed_versions import require_unchanged_binaries
 from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
 from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
 from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher, was_signalled_to_stop
-from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle, timeout_for_check
+from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle, LifecycleHooks, timeout_for_check
 from meshkit_chaos.environments.kinds.compose.container_processes import ContainerProcessTable
 from meshkit_chaos.environments.kinds.compose.containers import ContainerMissing
 from meshkit_chaos.environments.kinds.compose.credentials import learn_container
 from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment
-from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
-from meshkit_chaos.environments.kinds.compose.docker_limits_and_stats import RESOURCES
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, build_docker_env
 from meshkit_chaos.environments.kinds.compose.fault_requirements import (
     affects_everyone,
     may_stop_through_docker,
     prepare_helper_image,
     uses_action,
 )
-from meshkit_chaos.environments.kinds.compose.health_status import (
-    decided_health,
-    find_unchecked,
-    read_health,
-    wait_until_checked,
-)
 from meshkit_chaos.environments.kinds.compose.helper_containers import PROCESS_SIGNALS, HelperContainers
-from meshkit_chaos.environments.kinds.compose.hidden_code import require_visible_code
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     open_containers,
     saved_engine_variables,
 )
-from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHooks
 from meshkit_chaos.environments.kinds.compose.logs import keep_output
 from meshkit_chaos.environments.kinds.compose.member_starts import MemberStarter
 from meshkit_chaos.environments.kinds.compose.member_states import (
     build_member_state,
+    decided_health,
     describe_member,
     describe_settings,
     describe_unlisted_services,
+    find_unchecked,
+    read_health,
+    wait_until_checked,
 )
 from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
 from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
 from meshkit_chaos.environments.kinds.compose.project_survey import Survey
 from meshkit_chaos.environments.kinds.compose.replacement_containers import ReplacementContainers
-from meshkit_chaos.environments.kinds.compose.resource_limits import ContainerLimits
+from meshkit_chaos.environments.kinds.compose.resource_limits import RESOURCES, ContainerLimits
 from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
 from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
-from meshkit_chaos.environments.kinds.compose.version_preparation import require_replaceable, warn_about_mounts
+from meshkit_chaos.environments.kinds.compose.version_preparation import (
+    require_replaceable,
+    require_visible_code,
+    warn_about_mounts,
+)
 from meshkit_chaos.environments.kinds.driver import require_supported_faults
-from meshkit_chaos.environments.member_draining import drain
-from meshkit_chaos.environments.membership_api_client import MembershipClient
+from meshkit_chaos.environments.membership_api_client import MembershipClient, drain
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.risks import require_accepted
-from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.saved_credentials import save_credentials
-from meshkit_chaos.environments.secret_resolution import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets, save_credentials
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.template_substitution import render
@@ -545,7 +540,7 @@ class ComposeEnvironment:
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a client that reaches the members from this machine, which no network fault affects."""
-        from meshkit_chaos.environments.workload_clients.client_factory import open_client  # noqa: PLC0415  # not in watchdogs
+        from meshkit_chaos.environments.workload_clients.request_client import open_client  # noqa: PLC0415  # not in watchdogs
 
         routes, folder = self._routes.remembered(), Path(self._description.path).parent
         self._workload_access = self._workload_access or ClientAccess(

@@ -7,8 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from meshkit_chaos.environments.external_tool_runner import capture_output
-from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, build_docker_env
 from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_BUILD_CONTEXT
 from meshkit_chaos.environments.kinds.compose.project_command_runner import IMAGE_TIMEOUT_S
 from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import QDISCS_BY_FAULT

@@ -18,7 +18,7 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.engine_client import GONE, strip_frame_headers
-from meshkit_chaos.environments.link_rules.helper_script import NETWORK_HELPER_SCRIPT
+from meshkit_chaos.environments.link_rules.packet_counters import NETWORK_HELPER_SCRIPT
 from meshkit_chaos.errors import EnvironmentProblem
 
 HELPER_LABEL: Final = "meshkit-chaos.helper-of"

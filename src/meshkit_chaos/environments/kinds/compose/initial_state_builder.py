@@ -17,9 +17,8 @@ from meshkit_chaos.environments.kinds.compose.containers import ProjectContainer
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.secret_resolution import with_absolute_paths
-from meshkit_chaos.environments.shared_template_variables import environment_values, joined_values, with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
-from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.template_substitution import environment_values, joined_values, render, with_variables
 from meshkit_chaos.scenario.binary_references import binaries_used_by, binary_name_of
 from meshkit_chaos.scenario.environment_file_model import (
     ClientDescription,

@@ -9,11 +9,11 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.environments.external_tool_runner import output_tail
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.credentials import learn_container
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, strip_frame_headers
 from meshkit_chaos.environments.member_log_collection import LOGS
-from meshkit_chaos.environments.output_tail import output_tail
 from meshkit_chaos.environments.process_lookup_by_marker import log_name
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.redaction.redactor import Redactor

@@ -10,10 +10,9 @@ from dataclasses import dataclass, field
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
 from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher, was_signalled_to_stop
-from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle
+from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle, LifecycleHooks
 from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_LABEL
-from meshkit_chaos.environments.kinds.compose.lifecycle_hooks import LifecycleHooks
 from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 

@@ -1,4 +1,4 @@
-"""Finds conflicts between a run's project and what already exists on the Engine: host names, ports and subnets.
+"""Finds conflicts between a run's project and what already runs on the host, also in mounted text files.
 
 A typical case is the team's own project from the same Compose file.
 """
@@ -6,21 +6,42 @@ A typical case is the team's own project from the same Compose file.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import errno
 import ipaddress
 import itertools
 import re
 import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final
 
 from meshkit_chaos.environments.command_allowlist import CommandUse
-from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, external_names, replica_count
+from meshkit_chaos.environments.kinds.compose.container_addresses import is_this_machine
 from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, Container
+from meshkit_chaos.environments.kinds.compose.credentials import ComposeModel, external_names, replica_count
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
-from meshkit_chaos.environments.kinds.compose.host_addresses import is_this_machine
-from meshkit_chaos.environments.kinds.compose.mounted_text_files import read_text_files
 from meshkit_chaos.errors import EnvironmentProblem
+
+_NOT_SETTINGS: Final = re.compile(
+    r"compose.*\.ya?ml$|\.(md|jsonl)$|(^|[._-])logs?($|[._-])|^(\.git|chaos-results|node_modules)$"
+)
+_MAX_FILES: Final = 1000
+_MAX_FILE_BYTES: Final = 256 * 1024
+
+
+def read_text_files(source: str) -> Iterator[tuple[Path, str]]:
+    """Yield the path and text of a file, or of the first files of a directory, level by level. Unreadable files are skipped."""
+    pending = [Path(source)]
+    for path in pending:  # the list grows during iteration
+        with contextlib.suppress(OSError, UnicodeDecodeError):
+            if _NOT_SETTINGS.search(path.name) or path.is_symlink():
+                continue
+            if path.is_dir():
+                pending += sorted(path.iterdir())[: _MAX_FILES - len(pending)]
+            elif path.is_file() and path.stat().st_size <= _MAX_FILE_BYTES:
+                yield path, path.read_text(encoding="utf-8")
+
 
 _IPV4_ADDRESS: Final = re.compile(r"(?<![\w.])(?:\d{1,3}\.){3}[1-9]\d{0,2}(?![\w.]|/\d)")
 _RUN_PROJECT: Final = re.compile(r"(chaos-[0-9a-z]{26})?")

@@ -17,10 +17,8 @@ from typing import Final
 
 from meshkit_chaos.environments.external_tool_runner import capture_output
 from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
-from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
-from meshkit_chaos.environments.kinds.compose.credentials import learn_env_files, learn_project
-from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env, find_compose
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.credentials import ComposeModel, learn_env_files, learn_project
+from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, build_docker_env, find_compose
 from meshkit_chaos.environments.kinds.compose.engine_socket_users import find_socket_users
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_for_marker, saved_engine_variables
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE

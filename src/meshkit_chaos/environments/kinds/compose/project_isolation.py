@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
-from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, replica_count
+from meshkit_chaos.environments.kinds.compose.container_addresses import parse_port_range
 from meshkit_chaos.environments.kinds.compose.containers import (
     HOOKS_LABEL,
     HOST_PORTS_LABEL,
@@ -21,7 +21,7 @@ from meshkit_chaos.environments.kinds.compose.containers import (
     ambiguous_name_error,
     to_member_name,
 )
-from meshkit_chaos.environments.kinds.compose.host_addresses import parse_port_range
+from meshkit_chaos.environments.kinds.compose.credentials import ComposeModel, replica_count
 from meshkit_chaos.errors import EnvironmentProblem
 
 BINARY_MOUNT_DIR: Final = "/meshkit-chaos"

@@ -1,19 +1,22 @@
-"""Examines the user's Compose project and the Engine before a deployment, for both ``plan`` and ``run``. It changes nothing."""
+"""Examines the user's Compose project and the Engine before a run, including the ports of the host that services use."""
 
 from __future__ import annotations
 
+import json
 import os
-from collections.abc import Iterable, Iterator, Sequence
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 from meshkit_chaos.environments.command_allowlist import environment_commands, scenario_commands
 from meshkit_chaos.environments.configured_requests import address_of, network_checks
 from meshkit_chaos.environments.kinds.compose.built_images import base_images
-from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel, external_names, parse_duration
-from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
+from meshkit_chaos.environments.kinds.compose.container_addresses import find_host_addresses, locate_engine, parse_port_range
 from meshkit_chaos.environments.kinds.compose.container_processes import describe_shared_processes
 from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.environments.kinds.compose.credentials import ComposeModel, external_names, parse_duration
 from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.engine_socket_users import (
     find_label_readers,
@@ -21,8 +24,6 @@ from meshkit_chaos.environments.kinds.compose.engine_socket_users import (
     reject_socket_users,
 )
 from meshkit_chaos.environments.kinds.compose.fault_requirements import list_network_faults, uses_action
-from meshkit_chaos.environments.kinds.compose.host_addresses import find_host_addresses
-from meshkit_chaos.environments.kinds.compose.host_port_references import published_ports, require_host_ports
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import project_name_of, specs_by_service
 from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
     describe_outside_references,
@@ -35,6 +36,7 @@ from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
     find_saved_addresses,
     list_running_containers,
     ports_of_stack,
+    read_text_files,
     reject_requests_to_stack,
 )
 from meshkit_chaos.environments.kinds.compose.network_faults import describe_shared_network
@@ -49,6 +51,7 @@ from meshkit_chaos.environments.kinds.compose.shared_data import (
     contains,
     find_other_storage,
     find_shared_places,
+    is_system_path,
     outside_source,
 )
 from meshkit_chaos.environments.risks import Concern, Risk, weigh_concerns
@@ -57,6 +60,57 @@ from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.slo import Duration
+
+# Requires ``compose.host_ports`` if one of a project's services names the host.
+#
+# A port that a service reaches through the host must keep its number in a run. Otherwise the run's services would reach
+# whatever else listens there, which is usually the team's own stack.
+
+_DOCKER_NAMES: Final = frozenset({"host.docker.internal", "gateway.docker.internal", "host.containers.internal"})
+
+
+def published_ports(model: ComposeModel) -> set[int]:
+    ports = (port for service in model["services"].values() for port in service.get("ports") or ())
+    return {number for port in ports for number in parse_port_range(port.get("published"))}
+
+
+def require_host_ports(model: ComposeModel, host_addresses: Collection[str]) -> Iterator[EnvironmentProblem]:
+    """Yield a problem for each service that names the host. Call this if the environment does not declare ``host_ports``."""
+    names = "|".join(map(re.escape, sorted({*host_addresses, *_DOCKER_NAMES, "host-gateway"})))
+    pattern = re.compile(rf"(?<![\w.-])({names})(?![\w-]|\.\w)")
+    published = ", ".join(map(str, sorted(published_ports(model)))) or "no port"
+    for name, service in model["services"].items():
+        texts = (_settings_text(service), *_mounted_texts(model, service))
+        mention = next((found[1] for found in map(pattern.search, texts) if found), "")
+        if mention or service.get("network_mode") == "host":
+            how = f"names the host as {mention}" if mention else "uses the host's network"
+            yield EnvironmentProblem(
+                f"{name} {how}, but the environment does not declare which ports of the host its services connect to",
+                hint=f"list them under `compose.host_ports`, or write `host_ports: []`; the project publishes {published}",
+            )
+
+
+def _settings_text(service: ComposeModel) -> str:
+    words = (
+        *(service.get("environment") or {}).values(),
+        *(service.get("entrypoint") or ()),
+        *(service.get("command") or ()),
+        *(service.get("healthcheck") or {}).get("test", ()),
+        *(json.dumps(service.get(key, ())) for key in ("post_start", "pre_stop", "extra_hosts")),
+    )
+    return " ".join(map(str, words))
+
+
+def _mounted_texts(model: ComposeModel, service: ComposeModel) -> Iterator[str]:
+    """Yield the service's configs, secrets and first small mounted files."""
+    configs = [model[key][use["source"]] for key in ("configs", "secrets") for use in service.get(key) or ()]
+    yield from (config.get("content") or os.environ.get(config.get("environment", ""), "") for config in configs)
+    sources = [outside_source(model, mount) for mount in service.get("volumes") or ()] + [
+        config.get("file", "") for config in configs
+    ]
+    for source in sources:
+        if source.startswith("/") and not is_system_path(source):
+            yield from (text for _, text in read_text_files(os.path.realpath(source)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from meshkit_chaos.environments.external_tool_runner import output_tail
 from meshkit_chaos.environments.kinds.compose.containers import ProjectContainers
 from meshkit_chaos.environments.kinds.compose.engine_client import strip_frame_headers
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import renamed_services
 from meshkit_chaos.environments.kinds.compose.logs import fetch_log_tail
-from meshkit_chaos.environments.output_tail import output_tail
 from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.errors import EnvironmentProblem

@@ -1,21 +1,26 @@
-"""Prepares both versions of a Compose project's members: their settings and their images."""
+"""Prepares both versions of the members, and detects mounts that hide the code in which they differ."""
 
 from __future__ import annotations
 
+import asyncio
+import hashlib
+import stat
+import tarfile
+import tempfile
 from collections.abc import Collection, Iterable, Mapping
-from pathlib import Path
-from typing import Any
+from pathlib import Path, PurePosixPath
+from typing import IO, Any, Final
 
 from msgspec import structs
 
 from meshkit_chaos.environments.external_tool_runner import capture_output
 from meshkit_chaos.environments.installed_versions import IMAGE_DIGEST, IMAGE_NAME, VERSIONS, in_version, resolve_version
 from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
-from meshkit_chaos.environments.kinds.compose.compose_model import ComposeModel
-from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.docker_installation_discovery import build_docker_env
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.containers import Container, ProjectContainers
+from meshkit_chaos.environments.kinds.compose.credentials import ComposeModel
+from meshkit_chaos.environments.kinds.compose.engine_client import GONE, DockerEngine, build_docker_env
 from meshkit_chaos.environments.kinds.compose.fault_requirements import print_progress
+from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_LABEL
 from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     binaries_directory,
     build_member_spec,
@@ -28,6 +33,58 @@ from meshkit_chaos.environments.version_overrides import images_at_version, sett
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults.member_action_types import Version
 from meshkit_chaos.text_formatting import format_list
+
+_CODE_SUFFIXES: Final = (".py", ".pyz", ".js", ".mjs", ".cjs", ".ts", ".rb", ".php", ".jar", ".class", ".dll", ".so")
+"""Shell scripts count only if the command names them, because a mounted settings directory often replaces some on purpose."""
+
+
+async def require_visible_code(containers: ProjectContainers, versions: Mapping[Version, EnvironmentState]) -> None:
+    """Raise EnvironmentProblem if a member mounts a directory over code that differs between its two images."""
+    checked = set()
+    for old, new in zip(*(versions[version].members for version in VERSIONS), strict=True):
+        facts, images = (await containers.require(old.name)).facts, (old.values[IMAGE_DIGEST], new.values[IMAGE_DIGEST])
+        mounts = frozenset(one["Destination"] for one in facts["Mounts"] or ())
+        if not mounts or images[0] == images[1] or (images, mounts) in checked:
+            continue
+        checked.add((images, mounts))
+        command = " ".join([facts["Path"], *facts["Args"]])
+        before, after = [await _read_code(containers, image, mounts, command) for image in images]
+        if hidden := sorted({path for path, _ in before.items() ^ after.items()}):
+            raise EnvironmentProblem(
+                f"{old.name} would run the same code in both versions, because a volume or mount hides the change to "
+                f"{format_list(map(repr, hidden))}",
+                hint="mount only the data directory, and keep the code outside every VOLUME",
+            )
+
+
+async def _read_code(containers: ProjectContainers, image: str, directories: Collection[str], command: str) -> dict[str, bytes]:
+    """Return the digest of each program file that an image has in these directories."""
+    engine, found = containers.engine, dict[str, bytes]()
+    body = {"Image": image, "Entrypoint": ["never-started"], "Labels": {HELPER_LABEL: containers.project}}
+    container = (await engine.request("POST", "/containers/create", body=body)).json()["Id"]
+    endpoint = f"/containers/{container}/archive"
+    for directory in directories:
+        if (await engine.request("HEAD", endpoint, allow=GONE, path=directory)).is_success:
+            with tempfile.TemporaryFile() as archive:
+                async with engine.stream("GET", endpoint, path=directory) as response:
+                    async for chunk in response.aiter_bytes():
+                        archive.write(chunk)
+                found |= await asyncio.to_thread(_hash_code, archive, PurePosixPath(directory).parent, command)
+    await engine.remove_container(container)  # after an error, the teardown removes it
+    return found
+
+
+def _hash_code(archive: IO[bytes], parent: PurePosixPath, command: str) -> dict[str, bytes]:
+    archive.seek(0)
+    found = {}
+    with tarfile.open(fileobj=archive) as files:
+        for entry in (one for one in files if one.isfile() and "/" in one.name):  # a mounted file is replaced on purpose
+            path = parent / entry.name
+            is_script = path.suffix == ".sh" and path.name in command
+            is_code = is_script or path.suffix in _CODE_SUFFIXES or (entry.mode & stat.S_IXUSR and not path.suffix)
+            if is_code and (content := files.extractfile(entry)):
+                found[str(path)] = hashlib.sha256(content.read()).digest()
+    return found
 
 
 async def prepare_versions(

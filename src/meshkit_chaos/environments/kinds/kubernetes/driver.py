@@ -12,6 +12,7 @@ from typing import Final
 from meshkit_chaos.clock import SystemClock
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
+from meshkit_chaos.environments.kinds.kubernetes.admission_policies import build_rbac_manifests, right_to_create
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, WORKLOADS, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import choose_context
@@ -22,26 +23,25 @@ from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_val
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_NAME, seconds_until_expiry
 from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import build_state, resolve_settings
-from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_problems
+from meshkit_chaos.environments.kinds.kubernetes.plan_problems import (
+    Strategy,
+    fetch_strategies,
+    find_plan_problems,
+    find_rolled_out_groups,
+    find_strategy_problems,
+)
 from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import describe_lasting_faults, find_pod_warnings
 from meshkit_chaos.environments.kinds.kubernetes.preflight import (
     find_cluster_problems,
     find_running_workload_problems,
     warn_about_metering,
 )
-from meshkit_chaos.environments.kinds.kubernetes.rbac_manifest_generator import build_rbac_manifests, right_to_create
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import find_cluster_needs
-from meshkit_chaos.environments.kinds.kubernetes.rollout_strategy import (
-    Strategy,
-    fetch_strategies,
-    find_rolled_out_groups,
-    find_strategy_problems,
-)
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace, recover_abandoned_namespaces
 from meshkit_chaos.environments.risks import Concern, weigh_concerns
 from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.shared_template_variables import with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
+from meshkit_chaos.environments.template_substitution import with_variables
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted

@@ -17,6 +17,7 @@ from msgspec import UNSET, structs
 from meshkit_chaos.clock import SystemClock, boot_id
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
+from meshkit_chaos.environments.http_tcp_command_checks import role_holders
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
     ActionContext,
     explain_missing_pod,
@@ -26,15 +27,13 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_dispatch import PodLevers
 from meshkit_chaos.environments.kinds.kubernetes.actions.node_drain import fetch_zones
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import restore_resources
-from meshkit_chaos.environments.kinds.kubernetes.actions.rollout import Rollouts
-from meshkit_chaos.environments.kinds.kubernetes.actions.upgrade import PodVersions
+from meshkit_chaos.environments.kinds.kubernetes.actions.upgrade import PodVersions, Rollouts
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
-from meshkit_chaos.environments.kinds.kubernetes.credentials_in_objects import learn_objects
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import require_memory_for_helpers
 from meshkit_chaos.environments.kinds.kubernetes.logs import fetch_log_tail
-from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests
+from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import learn_objects, load_validated_manifests
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import (
     MemberPod,
     WorkloadPods,
@@ -51,13 +50,12 @@ from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_
 from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import find_partly_probed_services, find_pod_warnings
 from meshkit_chaos.environments.kinds.kubernetes.pod_health_check_runner import PodChecker
 from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import PodIncidents
-from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
 from meshkit_chaos.environments.kinds.kubernetes.preflight import (
     find_cluster_problems,
     find_running_workload_problems,
     warn_about_metering,
 )
-from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import wait_for_failing_probes
+from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import PodStartTimes, wait_for_failing_probes
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed, find_cluster_needs
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import (
     create_namespace,
@@ -65,12 +63,10 @@ from meshkit_chaos.environments.kinds.kubernetes.run_namespace import (
     delete_namespace,
     fetch_latest_warning,
 )
-from meshkit_chaos.environments.member_draining import drain
+from meshkit_chaos.environments.membership_api_client import drain
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.risks import require_accepted
-from meshkit_chaos.environments.role_holders import role_holders
-from meshkit_chaos.environments.saved_credentials import save_credentials
-from meshkit_chaos.environments.secret_resolution import Secrets
+from meshkit_chaos.environments.secret_resolution import Secrets, save_credentials
 from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import kill_orphaned_commands
 from meshkit_chaos.environments.version_overrides import settings_of
@@ -93,11 +89,11 @@ from meshkit_chaos.faults import (
 from meshkit_chaos.faults.member_action_types import UNLISTED_LEVERS, EndRollout, RollOut, SelectVersion, Version
 from meshkit_chaos.logs import logger
 from meshkit_chaos.plan import Capabilities, Placement, Plan, candidates_of, capabilities_of
-from meshkit_chaos.plan.member_placement import matches_placement
 from meshkit_chaos.plan.step_compiler import fault_steps
+from meshkit_chaos.plan.target_selection import matches_placement
 from meshkit_chaos.plan.upgrade_steps import has_upgrade
 from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
-from meshkit_chaos.run_journal.sample_data_types import OverlappingPod
+from meshkit_chaos.run_journal.sample_rows import OverlappingPod
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import MemberGroup
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
@@ -537,7 +533,7 @@ class KubernetesEnvironment:
         return await self._checker.check(member, check, timeout)
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
-        from meshkit_chaos.environments.workload_clients.client_factory import open_client  # noqa: PLC0415  # not in watchdogs
+        from meshkit_chaos.environments.workload_clients.request_client import open_client  # noqa: PLC0415  # not in watchdogs
 
         return open_client(workload, self._checker.workload_access())
 

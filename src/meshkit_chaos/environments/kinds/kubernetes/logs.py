@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from meshkit_chaos.environments.external_tool_runner import output_tail
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import EVENTS, PODS, KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.member_log_collection import LOGS
-from meshkit_chaos.environments.output_tail import output_tail
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted

@@ -1,4 +1,4 @@
-"""Reads the manifests that are deployed for a run, from files, directories or a kustomization.
+"""Reads the manifests that a run deploys, and finds the places in them that can hold credentials.
 
 Objects that would exist outside the run's namespace, and so outlive it, are rejected with all reasons before anything is
 created.
@@ -6,12 +6,13 @@ created.
 
 from __future__ import annotations
 
+import base64
 import contextlib
 import json
 import os
 import re
 import shutil
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -30,8 +31,37 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.preflight import find_workload_spec_problems
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed
 from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 from meshkit_chaos.text_files import plain_utf8
+
+
+def learn_objects(redactor: Redactor, objects: Sequence[KubeObject]) -> None:
+    """Add to a redactor the Secrets, ConfigMaps, variables, headers and arguments in manifests or pods."""
+    config_maps = {dig(one, "metadata.name"): one.get("data") or {} for one in objects if one.get("kind") == "ConfigMap"}
+    redactor.learn([{"env": data} for data in config_maps.values()])
+    for secret in (one for one in objects if one.get("kind") == "Secret"):
+        for name, value in (secret.get("stringData") or {}).items():
+            redactor.learn_secret(name, str(value))
+        for name, value in (secret.get("data") or {}).items():
+            with contextlib.suppress(ValueError):  # binary data does not appear in text
+                redactor.learn_secret(name, base64.b64decode(str(value)).decode())
+    for part in _mappings(list(objects)):
+        if isinstance(name := part.get("name"), str):
+            source = dig(part, "valueFrom.configMapKeyRef", {})
+            redactor.learn({"env": {name: config_maps.get(source.get("name"), {}).get(source.get("key"), part.get("value"))}})
+        if isinstance(image := part.get("image"), str):
+            redactor.add({}, public_names=(image,))
+        if words := [word for key in ("command", "args") if isinstance(part.get(key), list) for word in part[key]]:
+            redactor.learn({"command": ["", *map(str, words)]})
+
+
+def _mappings(value: object) -> Iterator[KubeObject]:
+    if isinstance(value, dict):
+        yield value
+    for item in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
+        yield from _mappings(item)
+
 
 NAMESPACE_PLACEHOLDER: Final = "meshkit-chaos-namespace"
 """Stands for the run's namespace anywhere in a manifest. It is a valid name, so ``helm template --namespace`` accepts it."""

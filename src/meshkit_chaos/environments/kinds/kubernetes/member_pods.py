@@ -20,7 +20,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, WORKLOADS, KubeObject, dig, name_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.run_journal.sample_data_types import OverlappingPod
+from meshkit_chaos.run_journal.sample_rows import OverlappingPod
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings, MemberGroup
 
 DOWN: Final = MemberState(up=False, paused=False)

@@ -13,7 +13,6 @@ from pathlib import Path
 from msgspec import structs
 
 from meshkit_chaos.clock import boot_id
-from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments.kinds.attached.member_spec_resolution import resolve_attached
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import (
@@ -24,9 +23,8 @@ from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.run_namespace import namespace_for_marker
 from meshkit_chaos.environments.secret_resolution import with_absolute_paths
-from meshkit_chaos.environments.shared_template_variables import environment_values, with_variables
 from meshkit_chaos.environments.state_directory import EnvironmentState
-from meshkit_chaos.environments.template_substitution import render
+from meshkit_chaos.environments.template_substitution import environment_values, render, with_variables
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.json_codec import encode
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
@@ -38,6 +36,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     kubernetes_settings_of,
 )
 from meshkit_chaos.scenario.lint.valid_template_variables import address_templates
+from meshkit_chaos.scratch import write_durably
 
 
 def resolve_settings(description: EnvironmentDescription, marker: str = "") -> KubernetesSettings:

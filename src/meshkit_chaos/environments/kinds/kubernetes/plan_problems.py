@@ -1,15 +1,24 @@
-"""Finds the reasons why one plan cannot run on the members' current pods, or would give no true verdict there."""
+"""Finds the reasons why a plan cannot run on the members' pods, including their Deployment's strategy."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Iterator, Mapping, Sequence
+import math
+from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from meshkit_chaos.environments.configured_requests import host_of, network_checks
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import ONE_QUEUE_PER_LINK
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import explain_cannot_limit
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, SERVICES, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+    PODS,
+    SERVICES,
+    WORKLOADS,
+    KubeObject,
+    dig,
+    name_of,
+)
 from meshkit_chaos.environments.kinds.kubernetes.injector.image_check import find_image_problems, has_run_image
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import explain_not_admitted
 from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
@@ -22,16 +31,69 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import HELD_SUFFIX, MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed
-from meshkit_chaos.environments.kinds.kubernetes.rollout_strategy import fetch_strategies, find_strategy_problems
-from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of
-from meshkit_chaos.environments.kinds.kubernetes.service_routes import services_of
+from meshkit_chaos.environments.kinds.kubernetes.service_connections import service_name_of, services_of
 from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import QDISCS_BY_FAULT
 from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.faults.upgrade import is_done_by_controller
 from meshkit_chaos.plan import InjectNode, Plan
 from meshkit_chaos.plan.overlapping_faults import certain_targets, certainly_active_before
 from meshkit_chaos.plan.step_compiler import fault_steps
-from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import PUBLIC_HELPER_IMAGE, KubernetesSettings
+from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import PUBLIC_HELPER_IMAGE, KubernetesSettings, MemberGroup
 from meshkit_chaos.scenario.model import FaultStep
+
+_DEFAULT_SHARE: Final = "25%"
+
+
+@dataclass(frozen=True, slots=True)
+class Strategy:
+    """A Deployment's strategy, with its limits as numbers of pods."""
+
+    name: str
+    surge: int
+    unavailable: int
+    is_paused: bool
+
+    @classmethod
+    def of(cls, deployment: KubeObject) -> Strategy:
+        """Resolve percentages as the controller does: the surge is rounded up, and the unavailable pods are rounded down."""
+        replicas, is_paused = dig(deployment, "spec.replicas", 1), bool(dig(deployment, "spec.paused"))
+        if dig(deployment, "spec.strategy.type") == "Recreate":
+            return cls("Recreate", 0, replicas, is_paused)
+
+        def count(key: str) -> float:
+            limit = str(dig(deployment, "spec.strategy.rollingUpdate", {}).get(key, _DEFAULT_SHARE))
+            return int(limit[:-1]) * replicas / 100 if limit.endswith("%") else int(limit)
+
+        surge, unavailable = math.ceil(count("maxSurge")), min(math.floor(count("maxUnavailable")), replicas)
+        return cls("RollingUpdate", surge, unavailable if surge or unavailable else 1, is_paused)
+
+    def __str__(self) -> str:
+        return f"{self.name}, which adds up to {self.surge} and takes down up to {self.unavailable} of its pods at once"
+
+
+def find_rolled_out_groups(mesh: KubernetesSettings, plans: Iterable[Plan]) -> Iterator[MemberGroup]:
+    """Yield the Deployments whose controller replaces their pods in these plans."""
+    steps = (node.step for plan in plans for node in plan.nodes if isinstance(node, InjectNode))
+    yield from dict.fromkeys(mesh.group_of(step.target.names[0]) for step in steps if is_done_by_controller(step.parameters))
+
+
+async def fetch_strategies(api: KubeApi, mesh: KubernetesSettings, plans: Iterable[Plan]) -> dict[MemberGroup, Strategy]:
+    """Return the strategy of each Deployment that these plans roll out."""
+    paths = {one: WORKLOADS[one.kind].path(mesh.namespace, one.workload) for one in find_rolled_out_groups(mesh, plans)}
+    return {group: Strategy.of(await api.get(path)) for group, path in paths.items()}
+
+
+def find_strategy_problems(strategies: Mapping[MemberGroup, Strategy], plan: Plan) -> Iterator[str]:
+    """Yield the reasons why a plan cannot roll these Deployments out."""
+    for group, strategy in strategies.items():
+        if strategy.is_paused:
+            yield f"{group.label} is paused, so it cannot roll out: resume it"
+        if strategy.unavailable > plan.blast_radius:
+            yield (
+                f"the strategy of {group.label} is {strategy}, but the blast radius is {plan.blast_radius}: set blast_radius: "
+                f"{{members: {strategy.unavailable}}} in the scenario"
+            )
+
 
 LIMITED_RESOURCE: Final = {"cpu-pressure": "cpu", "memory-pressure": "memory"}
 _USE_BUILT_IN: Final = f"add `helper_image: {PUBLIC_HELPER_IMAGE}` to the environment file"

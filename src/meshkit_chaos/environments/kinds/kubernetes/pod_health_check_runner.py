@@ -1,8 +1,12 @@
-"""Runs checks against member pods, and user-defined commands for those pods, from this machine."""
+"""Runs checks and commands against member pods, and opens ports on this machine that lead to them."""
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
+from functools import partial
 from pathlib import Path
+from typing import Final
 
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.allowed_member_commands import CommandRunner
@@ -14,7 +18,7 @@ from meshkit_chaos.environments.http_tcp_command_checks import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
-from meshkit_chaos.environments.kinds.kubernetes.local_ports import LocalPorts
+from meshkit_chaos.environments.kinds.kubernetes.injector.service_client import copy
 from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import pin_commands
 from meshkit_chaos.environments.kinds.kubernetes.pod_connections import (
     API_SERVER,
@@ -22,15 +26,46 @@ from meshkit_chaos.environments.kinds.kubernetes.pod_connections import (
     PodConnector,
     build_pod_client,
 )
+from meshkit_chaos.environments.network_vantage_point import NetworkLocation
 from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
 from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.state_directory import EnvironmentState
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 from meshkit_chaos.slo.probe import ReadyCheck
+
+_LOOPBACK: Final = "127.0.0.1"
+
+
+class LocalPorts:
+    """Forwards local ports to members' current pods, as ``kubectl port-forward`` does."""
+
+    def __init__(self, reach: NetworkLocation) -> None:
+        self._reach = reach
+        self._servers: dict[tuple[str, int], asyncio.Server] = {}
+        self._starting = asyncio.Lock()
+
+    async def locate(self, spec: MemberSpec) -> dict[str, str]:
+        """Return a member's template values, with a local address."""
+        host, values = spec.values["member.host"], spec.values | {"member.host": _LOOPBACK}
+        async with self._starting:
+            for name, port in ports_of(spec).items():
+                if (host, port) not in self._servers:
+                    self._servers[host, port] = await asyncio.start_server(partial(self._relay, host, port), _LOOPBACK, 0)
+                values[f"member.port.{name}"] = str(self._servers[host, port].sockets[0].getsockname()[1])
+        return values
+
+    async def _relay(self, host: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
+            far_reader, far_writer = await self._reach.connect(host, port)
+            await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
+
+    def close(self) -> None:
+        for server in self._servers.values():
+            server.close()
 
 
 class PodChecker:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import gather_all
-from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import build_pod_selector
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import build_pod_selector
 from meshkit_chaos.environments.kinds.kubernetes.actions.pause import build_pause_pod
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import NO_IMAGE_MESSAGE, build_meter_pod
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi

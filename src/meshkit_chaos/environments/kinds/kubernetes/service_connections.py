@@ -1,4 +1,4 @@
-"""Connections to Services from outside the cluster, through a client pod.
+"""Which Services lead to a pod, and connections to them from outside the cluster.
 
 The API server's proxy would choose an endpoint itself. A pod's connections take the same path through DNS and kube-proxy as
 those of real clients, so they also meet endpoints that are added or removed late.
@@ -10,9 +10,11 @@ import asyncio
 import contextlib
 import contextvars
 import re
+from collections.abc import Iterable
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
+from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import PortForwarder
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
@@ -124,3 +126,35 @@ async def _request(streams: Streams, line: str) -> str:
         report_tool_failure(f"{_CLIENT_POD} closed the connection")
         raise ConnectionResetError(f"{_CLIENT_POD} closed the connection")
     return response.decode(errors="replace").strip()
+
+
+def cluster_addresses(service: KubeObject) -> tuple[str, ...]:
+    """Return the virtual addresses of a Service. A headless Service has none."""
+    return tuple(address for address in dig(service, "spec.clusterIPs", ()) if address != "None")
+
+
+def services_of(pod: KubeObject, services: Iterable[KubeObject]) -> list[KubeObject]:
+    """Return the Services that select a pod and have a virtual address."""
+    labels = dig(pod, "metadata.labels", {}).items()
+    return [
+        one for one in services if cluster_addresses(one) and (wanted := dig(one, "spec.selector")) and wanted.items() <= labels
+    ]
+
+
+def target_ports(pod: KubeObject, services: Iterable[KubeObject]) -> tuple[int, ...]:
+    """Return the numbers of a pod's ports to which these Services forward."""
+    containers = (*dig(pod, "spec.initContainers", ()), *dig(pod, "spec.containers", ()))
+    named = {port.get("name"): port["containerPort"] for container in containers for port in container.get("ports", ())}
+    targets = (port["targetPort"] for service in services for port in dig(service, "spec.ports", ()))
+    return tuple(sorted({number for target in targets if isinstance(number := named.get(target, target), int)}))
+
+
+def find_routing_preference(service: KubeObject) -> str:
+    """Return the setting by which a Service sends one client's requests to only some of its pods, or ""."""
+    annotations = dig(service, "metadata.annotations", {})
+    settings = {
+        **{key: dig(service, f"spec.{key}", "") for key in ("sessionAffinity", "internalTrafficPolicy", "trafficDistribution")},
+        **{key: annotations.get(f"service.kubernetes.io/{key}", "") for key in ("topology-mode", "topology-aware-hints")},
+    }
+    neutral = {"", "none", "cluster", "disabled"}
+    return next((f"{key}: {value}" for key, value in settings.items() if value.lower() not in neutral), "")

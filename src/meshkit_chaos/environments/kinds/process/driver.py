@@ -16,9 +16,9 @@ from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, fin
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.state_directory import EnvironmentState
 from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.network.host_support import require_network_support
+from meshkit_chaos.network.namespace_control_client import require_network_support
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.plan.data_destruction import destructive_actions
+from meshkit_chaos.plan.write_permission import destructive_actions
 from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 

@@ -23,8 +23,8 @@ from meshkit_chaos.clock import boot_id
 from meshkit_chaos.environments import command_allowlist
 from meshkit_chaos.environments.actions.process_table import ListedProcess, LocalProcessTable
 from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
-from meshkit_chaos.environments.installed_binaries import install_in_thread, require_unchanged_binaries
-from meshkit_chaos.environments.installed_versions import InstalledVersions
+from meshkit_chaos.environments.http_tcp_command_checks import role_holders
+from meshkit_chaos.environments.installed_versions import InstalledVersions, install_in_thread, require_unchanged_binaries
 from meshkit_chaos.environments.kinds.process.certificates import issue_certificates, with_certificates
 from meshkit_chaos.environments.kinds.process.check_and_command_runner import MemberChecker
 from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder, reset_member_folder
@@ -38,22 +38,21 @@ from meshkit_chaos.environments.kinds.process.member_launcher import (
     log_tail,
     marker_variables,
     spawn,
-)
-from meshkit_chaos.environments.kinds.process.member_readiness_wait import (
-    NO_TIME,
-    wait_for_client_exit,
-    wait_until_ready,
+    verify_running_binaries,
 )
 from meshkit_chaos.environments.kinds.process.pid_lookup_and_signals import MemberProcesses
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import account_to_switch_to
-from meshkit_chaos.environments.kinds.process.startup_order import StartSteps, start_in_order
-from meshkit_chaos.environments.kinds.process.verified_binaries import verify_running_binaries
+from meshkit_chaos.environments.kinds.process.startup_order import (
+    NO_TIME,
+    StartSteps,
+    start_in_order,
+    wait_for_client_exit,
+    wait_until_ready,
+)
 from meshkit_chaos.environments.kinds.process.version_changes import install_versions, switch_to_selected_version
-from meshkit_chaos.environments.member_draining import drain
-from meshkit_chaos.environments.membership_api_client import MembershipClient
+from meshkit_chaos.environments.membership_api_client import MembershipClient, drain
 from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, MarkedProcess, hash_new_binaries, log_name
 from meshkit_chaos.environments.protocol import WorkloadClient
-from meshkit_chaos.environments.role_holders import role_holders
 from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
 from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
@@ -494,7 +493,7 @@ class ProcessEnvironment:
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a client that reaches the members from the workload's place in the network."""
-        from meshkit_chaos.environments.workload_clients.client_factory import open_client  # noqa: PLC0415  # not in watchdogs
+        from meshkit_chaos.environments.workload_clients.request_client import open_client  # noqa: PLC0415  # not in watchdogs
 
         values = {member.name: self._specs[member.name].values for member in self._description.members}
         return open_client(workload, self._checker.client_access(workload.asked_from, values))

@@ -1,27 +1,142 @@
-"""Start a member's process with its marker, and describe the state of a member from its processes."""
+"""Start a member's process from a verified binary with its marker, and record the arguments of the launch."""
 
 from __future__ import annotations
 
+import contextlib
+import hashlib
+import os
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 from meshkit_chaos.environments import process_lookup_by_marker
-from meshkit_chaos.environments.installed_binaries import copies_of, main_binary, other_binaries
+from meshkit_chaos.environments.external_tool_runner import output_tail
+from meshkit_chaos.environments.installed_versions import build_digest, copies_of, main_binary, other_binaries
 from meshkit_chaos.environments.kinds.process.data_directory import make_member_folder, open_log
-from meshkit_chaos.environments.kinds.process.launch_argument_store import LaunchRecords
+from meshkit_chaos.environments.kinds.process.procfs import stat_field
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import access_hint, account_to_switch_to
-from meshkit_chaos.environments.kinds.process.verified_binaries import open_program, running_digest
-from meshkit_chaos.environments.output_tail import output_tail
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
 from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import Membership, MemberState, PacketCounts
+from meshkit_chaos.native_binaries.verified_copy import open_verified_copy
 from meshkit_chaos.network.namespace_control_client import LaunchPrefix
 from meshkit_chaos.redaction.redactor import Redactor
 from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.run_journal.executable_info import BinaryFacts
+
+# Record the arguments that each member was last launched with, for the configuration digest of its fingerprint.
+#
+# A process's arguments in ``/proc`` are unreliable: servers overwrite them with a title, wrappers exec other programs, and an
+# interpreter puts its own arguments first. They are used only for a process that something else started in the member's place.
+
+_FOLDER: Final = ".launches"
+_SESSION_FIELD: Final = 6
+_RECORD_BYTES: Final = 512
+"""A record is overwritten in place at a fixed size, so that a restart needs no free disk space."""
+
+
+class LaunchRecords:
+    """Files in the environment's data directory with the argument digest and session ids of each member's last launch."""
+
+    def __init__(self, data: Path) -> None:
+        self._folder = data / _FOLDER
+
+    def record(self, member: str, argv: Sequence[str], *, pid: int) -> None:
+        """Record the arguments of a member that was launched as the leader of a new session."""
+        digest = hashlib.sha256(b"".join(os.fsencode(word) + b"\0" for word in argv)).hexdigest()
+        self._write_record(member, [digest, str(pid)])
+
+    def add_sessions(self, member: str, running: Iterable[MarkedProcess]) -> None:
+        """Add the Unix session ids of a member's ``running`` processes to the record of its last launch.
+
+        A daemon may have left the session that it was launched in, and must still be recognised as part of that launch.
+        """
+        if known := self._read_record(member):
+            self._write_record(member, [*known, *(str(stat_field(process.pid, _SESSION_FIELD)) for process in running)])
+
+    def configuration_digest(self, main: MarkedProcess) -> str:
+        """Return the hash of the command line that a member was launched with, to detect configuration changes.
+
+        If the ``main`` process does not come from the recorded launch, its own command line is hashed instead.
+        """
+        known = self._read_record(main.member)
+        return (
+            known[0]
+            if str(stat_field(main.pid, _SESSION_FIELD)) in known[1:]
+            else process_lookup_by_marker.configuration_digest(main.pid)
+        )
+
+    def _read_record(self, member: str) -> list[str]:
+        """Return a member's launch digest followed by its session ids, or an empty list if there is no record."""
+        try:
+            return (self._folder / member).read_text(encoding="ascii").split()
+        except OSError:
+            return []
+
+    def _write_record(self, member: str, fields: Iterable[str]) -> None:
+        """Overwrite the record of a member's last launch (argument digest and session ids), ignoring errors.
+
+        Without a record, the process's own arguments are compared, which errs on the side of reporting the member as changed.
+        """
+        with contextlib.suppress(OSError):
+            self._folder.mkdir(exist_ok=True, mode=0o700)
+            descriptor = os.open(self._folder / member, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            try:
+                os.pwrite(descriptor, " ".join(dict.fromkeys(fields)).ljust(_RECORD_BYTES)[:_RECORD_BYTES].encode(), 0)
+            finally:
+                os.close(descriptor)
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutedProgram:
+    """The file to execute for a member: a ``path`` if it differs from ``argv[0]``, and the descriptors that must stay open."""
+
+    path: str | None = None
+    descriptors: tuple[int, ...] = ()
+
+
+_USE_ARGV0: Final = ExecutedProgram()
+
+
+@contextlib.contextmanager
+def open_program(spec: MemberSpec, binaries: Mapping[str, BinaryFacts]) -> Iterator[ExecutedProgram]:
+    """Yield the program to execute for a member. Raises EnvironmentProblem.
+
+    A verified binary is executed through the same descriptor that was hashed.
+    """
+    facts = binaries.get(spec.binary)
+    if facts is None or facts.is_directory:  # a program in a directory finds the other files by its own path
+        yield _USE_ARGV0
+        return
+    descriptor = open_verified_copy(Path(spec.argv[0]), facts, name=spec.binary)
+    try:
+        yield ExecutedProgram(f"/proc/self/fd/{descriptor}", (descriptor,))
+    finally:
+        os.close(descriptor)
+
+
+def running_digest(spec: MemberSpec, pid: int, binaries: Mapping[str, BinaryFacts]) -> str:
+    """Return the digest of a member's build, or of its process's executable if it has no build or runs another program."""
+    actual, program = process_lookup_by_marker.binary_digest(pid), binaries.get(spec.binary)
+    is_executable = program is not None and not program.is_directory and program.binary_class != "script"
+    if not spec.builds or (is_executable and actual != binaries[spec.binary].digest):
+        return actual
+    return build_digest(spec, binaries)
+
+
+def verify_running_binaries(members: Iterable[MemberUp], state: EnvironmentState) -> None:
+    """Raise EnvironmentProblem if a member's process runs a binary other than the verified one."""
+    expected = {spec.name: build_digest(spec, state.binaries) for spec in state.members}
+    for member in members:
+        if member.executable is not None and member.pid and member.binary_digest != expected[member.name]:
+            raise EnvironmentProblem(
+                f"member {member.name} runs a binary with SHA-256 {member.binary_digest or 'unknown'}, but the verified "
+                f"binary has {member.executable.digest}"
+            )
 
 
 def marker_variables(marker: str, member: str) -> dict[str, str]:

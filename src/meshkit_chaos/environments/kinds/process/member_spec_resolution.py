@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import boot_id
-from meshkit_chaos.environments.install_hints import program_install_hint
+from meshkit_chaos.environments.external_tool_runner import program_install_hint
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import (
     Account,
     account_to_switch_to,
@@ -26,17 +26,17 @@ from meshkit_chaos.environments.kinds.process.run_as_user_lookup import (
 )
 from meshkit_chaos.environments.process_lookup_by_marker import log_name
 from meshkit_chaos.environments.secret_resolution import with_absolute_paths
-from meshkit_chaos.environments.shared_template_variables import (
+from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
+from meshkit_chaos.environments.template_substitution import (
     INHERITED_VARIABLES,
     environment_values,
     joined_values,
+    render,
     with_variables,
 )
-from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
-from meshkit_chaos.environments.template_substitution import render
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.native_binaries.verified_copy import binary_copy_path
-from meshkit_chaos.network.isolated_subnet_addresses import assign_addresses
+from meshkit_chaos.network.control_socket_messages import assign_addresses
 from meshkit_chaos.scenario.binary_references import binaries_used_by, binary_name_of
 from meshkit_chaos.scenario.environment_file_model import (
     ClientDescription,
@@ -46,7 +46,7 @@ from meshkit_chaos.scenario.environment_file_model import (
     ProgramDescription,
 )
 from meshkit_chaos.scenario.lint.valid_template_variables import address_templates
-from meshkit_chaos.scenario.tls_certificate_settings import certificate_templates
+from meshkit_chaos.scenario.metrics_server_settings import certificate_templates
 
 HOST: Final = "127.0.0.1"
 _PORTS: Final = range(20_000, 32_000)  # below the kernel's ephemeral port range

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.install_hints import user_install_hint
+from meshkit_chaos.environments.external_tool_runner import user_install_hint
 from meshkit_chaos.environments.kinds.process.data_directory import Owner
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription

@@ -8,15 +8,20 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.environments.installed_binaries import install_in_thread
-from meshkit_chaos.environments.installed_versions import VERSIONS, InstalledVersions, in_version, resolve_version
+from meshkit_chaos.environments.installed_versions import (
+    VERSIONS,
+    InstalledVersions,
+    in_version,
+    install_in_thread,
+    resolve_version,
+)
 from meshkit_chaos.environments.kinds.process.member_impairments.symlink_safe_file_access import MemberFolder
 from meshkit_chaos.environments.secret_resolution import Secrets
 from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec
 from meshkit_chaos.environments.version_overrides import settings_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.native_binaries.verified_copy import COPIES_DIR
-from meshkit_chaos.scenario.upgrade_settings import UNCHANGED
+from meshkit_chaos.scenario.metrics_server_settings import UNCHANGED
 
 
 async def install_versions(base: EnvironmentState, versions: InstalledVersions) -> None:

@@ -1,4 +1,4 @@
-"""The model of a simulated cluster: which members are up, which one leads, and how each action changes that.
+"""The model of a simulated cluster: which members are up, their clocks, and who holds the leadership lease.
 
 Members elect a leader like a Raft group, or by a lease. The model changes only when it is given the current time.
 """
@@ -11,8 +11,6 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from meshkit_chaos.environments.kinds.simulated.certificates import can_communicate
-from meshkit_chaos.environments.kinds.simulated.clocks import SimulatedClock
-from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
 from meshkit_chaos.environments.kinds.simulated.links import SimulatedLinks
 from meshkit_chaos.environments.kinds.simulated.resource_fault_effects import Effect, can_write, effect_of_condition
 from meshkit_chaos.faults import (
@@ -23,6 +21,7 @@ from meshkit_chaos.faults import (
     Leave,
     LeverCall,
     Lift,
+    MovedClock,
     Pause,
     Resume,
     Shape,
@@ -30,7 +29,89 @@ from meshkit_chaos.faults import (
     Stop,
     Unshape,
 )
-from meshkit_chaos.scenario.environment_file_model import NamedLeverDescription
+from meshkit_chaos.scenario.environment_file_model import LeaderLease, NamedLeverDescription
+
+# The clocks of simulated members, and how a wrong clock makes a lease be taken too early or held too long.
+#
+# Each member compares lease times with its own clock. Without a lease, nothing depends on the time of day.
+
+
+@dataclass(slots=True)
+class SimulatedClock:
+    """The clock of a simulated member.
+
+    ``shifts`` holds each active clock fault, by id, with its start in simulated ns.
+    """
+
+    shifts: dict[str, tuple[MovedClock, int]] = field(default_factory=dict)
+
+    def at(self, now: int) -> int:
+        """Return the time that this clock shows at the simulated time ``now``."""
+        return now + sum(round(shift.ahead * 10**9 + shift.gains * (now - since)) for shift, since in self.shifts.values())
+
+    def change(self, call: Impose | Lift, now: int) -> int:
+        """Apply (``Impose``) or revert (``Lift``) a clock fault, and return by how many ns the simulated clock jumps.
+
+        Applying the same fault again changes nothing.
+        """
+        before = self.at(now)
+        if isinstance(call, Lift):
+            self.shifts.pop(call.layer, None)
+        elif isinstance(call.condition, MovedClock) and self.shifts.get(call.layer, (None, 0))[0] != call.condition:
+            self.shifts[call.layer] = (call.condition, now)
+        return self.at(now) - before
+
+
+# The leadership lease of a simulated cluster. A lost leader is not replaced until its lease expires.
+#
+# All times are monotonic ns.
+
+
+@dataclass(slots=True)
+class SimulatedLease:
+    """The single leadership lease of a simulated cluster.
+
+    ``since`` is when it was last taken or renewed, or None while it is free. ``unreachable`` means that its holder could not
+    renew it at the last update.
+    """
+
+    terms: LeaderLease
+    since: int | None = None
+    unreachable: bool = False
+
+    def take(self, now: int) -> None:
+        self.since = now
+
+    def release(self) -> None:
+        """Release the leadership lease, as a graceful stop does, so that the next leader need not wait."""
+        self.since = None
+
+    def update(self, now: int, *, late: bool, can_renew: bool) -> None:
+        """Update the simulated leadership lease for a holder that leads at ``now``, renewing it if ``can_renew``.
+
+        ``late`` means that the holder missed its scheduled renewals, so it renews now instead of on schedule.
+        """
+        if can_renew:
+            self.renew(now, late=late or self.unreachable)
+        self.unreachable = not can_renew
+
+    def is_valid(self, now: int) -> bool:
+        return now < self.expires_at()
+
+    def renew(self, now: int, *, late: bool) -> None:
+        """Apply the renewals of the simulated leadership lease that are due by ``now``.
+
+        ``late`` means that the holder could not renew in between, so it renews now instead of on schedule.
+        """
+        if self.since is None:
+            self.since = now
+        elif now >= self.since + self.terms.renewed.ns:
+            self.since = now if late else now - (now - self.since) % self.terms.renewed.ns
+
+    def expires_at(self) -> int:
+        """Return the time at which the leadership lease expires, from which another member may lead."""
+        return self.since + self.terms.lasting.ns if self.since is not None else 0
+
 
 _STALE_LEADER_NS: Final = 150 * 10**6  # how long a resumed leader still believes that it leads
 

@@ -18,10 +18,8 @@ import httpx2
 from meshkit_chaos.clock import Clock
 from meshkit_chaos.environments.http_tcp_command_checks import run_check
 from meshkit_chaos.environments.kinds.simulated.certificates import certificate_failure
-from meshkit_chaos.environments.kinds.simulated.cluster_model import Mesh, SimulatedMember
-from meshkit_chaos.environments.kinds.simulated.etcd_http_responses import PUT_PATH, build_response
-from meshkit_chaos.environments.kinds.simulated.http_client import SimulatedHttpClient
-from meshkit_chaos.environments.kinds.simulated.lease import SimulatedLease
+from meshkit_chaos.environments.kinds.simulated.cluster_model import Mesh, SimulatedLease, SimulatedMember
+from meshkit_chaos.environments.kinds.simulated.etcd_http_responses import PUT_PATH, SimulatedHttpClient, build_response
 from meshkit_chaos.environments.kinds.simulated.links import check_port_name
 from meshkit_chaos.environments.kinds.simulated.resource_fault_effects import request_delay_s, simulated_readings, write_delay_s
 from meshkit_chaos.environments.kinds.simulated.workload_store import MemberBehaviour, SimulatedClient, WorkloadStore
@@ -50,7 +48,7 @@ from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.run_journal.executable_info import SIMULATED
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SimulatedMesh
 from meshkit_chaos.scenario.lint.valid_template_variables import address_templates
-from meshkit_chaos.scenario.tls_certificate_settings import certificate_templates
+from meshkit_chaos.scenario.metrics_server_settings import certificate_templates
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.slo.workload import Workload

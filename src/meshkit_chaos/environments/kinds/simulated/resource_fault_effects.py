@@ -25,8 +25,7 @@ from meshkit_chaos.faults import (
     Reading,
     condition_name,
 )
-from meshkit_chaos.faults.measurement_names import Figure
-from meshkit_chaos.faults.member_impairment_types import FileDamage, PowerLoss
+from meshkit_chaos.faults.member_impairment_types import Figure, FileDamage, PowerLoss
 from meshkit_chaos.scenario.environment_file_model import NamedLeverDescription
 
 _CPU_PER_REQUEST_S: Final = 0.005

@@ -9,7 +9,7 @@ Revision ID: 0004
 import sqlalchemy as sa
 from alembic import op
 
-from meshkit_chaos.history.change_tracking_triggers import create_change_triggers
+from meshkit_chaos.history.index_tables import create_change_triggers
 
 revision = "0004"
 down_revision = "0003"

@@ -24,8 +24,8 @@ from meshkit_chaos.notify.channels.jira import atlassian_document
 from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.delivery_types import MaybeDelivered, Rejected, RetryLater
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
 from meshkit_chaos.notify.http_client import ChannelHttpClient, HttpResult, Reply, host_of, json_bytes
-from meshkit_chaos.notify.scenario_owner_handles import Owner
 from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
 from meshkit_chaos.notify.ticket_lifecycle import TrackerTicket
 from meshkit_chaos.notify.ticket_sender import CreatedTicket, TicketDraft, TicketSender, TrackerError

@@ -11,9 +11,8 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.notify.message_content import Link, Message, Point, Section, Tone
 from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message
-from meshkit_chaos.notify.sparkline import format_trend_values
+from meshkit_chaos.notify.sparkline import Link, Message, Point, Section, Tone, format_trend_values
 
 MAX_BYTES: Final = 80_000
 _LIMITS: Final = MessageLimits(title=160, lead=4000, value=500, point=600, points=150)

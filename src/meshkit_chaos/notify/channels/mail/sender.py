@@ -23,8 +23,7 @@ from meshkit_chaos.clock import Clock
 from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.network.member_http_clients import tls_context
 from meshkit_chaos.notify.channels.mail.body_rendering import MAX_BYTES, MailText, render_mail
-from meshkit_chaos.notify.channels.mail.oauth2 import AccessTokens, FixedAccessToken, TokenEndpoint
-from meshkit_chaos.notify.channels.mail.smtp_client import SmtpClient
+from meshkit_chaos.notify.channels.mail.smtp_client import AccessTokens, FixedAccessToken, SmtpClient, TokenEndpoint
 from meshkit_chaos.notify.channels.mail_address import parse_mail_address
 from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender
 from meshkit_chaos.notify.channels.sender_context import SenderContext

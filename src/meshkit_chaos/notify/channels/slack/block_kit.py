@@ -14,11 +14,9 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from meshkit_chaos.notify.message_content import Link, Message, Point, Section, Tone
-from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message
-from meshkit_chaos.notify.scenario_owner_handles import Owner
-from meshkit_chaos.notify.sparkline import format_trend_values
-from meshkit_chaos.notify.text_sanitisation import sanitise_line, truncate_utf16, utf16_length
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
+from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message, sanitise_line, truncate_utf16, utf16_length
+from meshkit_chaos.notify.sparkline import Link, Message, Point, Section, Tone, format_trend_values
 from meshkit_chaos.scenario.owner_and_tag_matching import name_key
 
 MAX_CHARS: Final = 12_000

@@ -16,8 +16,8 @@ from meshkit_chaos.notify.channels.sender_context import SenderContext
 from meshkit_chaos.notify.channels.settings_base_class import Channel
 from meshkit_chaos.notify.channels.slack.block_kit import MAX_CHARS, SlackContent, build_mentions, render_slack_message
 from meshkit_chaos.notify.delivery_types import Delivered, Delivery, MaybeDelivered, NotifyAction, Receipt, SendOutcome
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
 from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply, host_of
-from meshkit_chaos.notify.scenario_owner_handles import Owner
 from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.slo import Duration

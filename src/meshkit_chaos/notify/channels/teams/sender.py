@@ -30,8 +30,8 @@ from meshkit_chaos.notify.delivery_types import (
     Rejected,
     SendOutcome,
 )
+from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
 from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply, host_of
-from meshkit_chaos.notify.scenario_owner_handles import Owner
 from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.slo import Duration

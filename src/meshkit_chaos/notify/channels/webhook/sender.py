@@ -30,11 +30,10 @@ from meshkit_chaos.notify.delivery_types import (
     Ticket,
 )
 from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply, host_of, json_bytes
-from meshkit_chaos.notify.message_content import Message
-from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message
+from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message, sanitise_line, sanitise_text
 from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
 from meshkit_chaos.notify.signing import HEADER, signature
-from meshkit_chaos.notify.text_sanitisation import sanitise_line, sanitise_text
+from meshkit_chaos.notify.sparkline import Message
 from meshkit_chaos.scenario.metrics_server_settings import SecretRef
 from meshkit_chaos.slo import Duration
 

@@ -18,17 +18,15 @@ from meshkit_chaos.scenario.environment_file_model import (
     MemberDescription,
     ObserveSettings,
 )
-from meshkit_chaos.scenario.environment_kinds.attached.systemd_supervisord_presets import (
-    ProcessManager,
-    lever_commands_for,
-    observe_settings_for,
-)
 from meshkit_chaos.scenario.environment_kinds.attached.yaml_schema import (
     AskText,
     AttachedText,
     InjectingLeverText,
     LeversText,
+    ProcessManager,
     UndoingLeverText,
+    lever_commands_for,
+    observe_settings_for,
 )
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS
 from meshkit_chaos.scenario.health_check_lint import lint_check, lint_template

@@ -30,12 +30,12 @@ from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBE
 from meshkit_chaos.scenario.yaml_to_model.binaries import build_binary_descriptions, lint_command
 from meshkit_chaos.scenario.yaml_to_model.environment_members import (
     build_members,
+    build_membership,
     lint_member_keys,
     lint_members,
     lint_ports,
     members_with_overrides,
 )
-from meshkit_chaos.scenario.yaml_to_model.join_and_leave_settings import build_membership
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
 from meshkit_chaos.yaml_loading.problem_collector import Location
 

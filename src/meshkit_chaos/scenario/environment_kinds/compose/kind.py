@@ -10,8 +10,7 @@ from meshkit_chaos.faults.link_impairment_spec import container_policy_limitatio
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.compose.settings import ComposeSettings
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, MEMBERSHIP_LEVERS, EnvironmentKind
-from meshkit_chaos.scenario.infeasibility_reason import PlanRejection
-from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.model import PlanRejection, Scenario
 from meshkit_chaos.slo import Duration
 
 

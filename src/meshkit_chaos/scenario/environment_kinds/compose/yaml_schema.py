@@ -10,8 +10,7 @@ from pydantic_core import PydanticCustomError
 from meshkit_chaos.scenario.environment_kinds.compose.settings import ComposeSettings
 from meshkit_chaos.scenario.yaml_schema.binaries import BinaryText
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import ArgumentList
-from meshkit_chaos.scenario.yaml_schema.member_drain_request import DrainText
-from meshkit_chaos.scenario.yaml_schema.membership_api_requests import MembershipText
+from meshkit_chaos.scenario.yaml_schema.membership_api_requests import DrainText, MembershipText
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import (
     MAX_MEMBERS,
     CountedMembers,

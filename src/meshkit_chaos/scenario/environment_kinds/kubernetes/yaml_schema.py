@@ -14,7 +14,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     PauseHelper,
     StopMethod,
 )
-from meshkit_chaos.scenario.yaml_schema.member_drain_request import DrainText
+from meshkit_chaos.scenario.yaml_schema.membership_api_requests import DrainText
 from meshkit_chaos.scenario.yaml_schema.metric_sources import require_exactly_one
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBERS, EnvironmentText
 from meshkit_chaos.scenario.yaml_schema.shared_process_keys import Ports

@@ -1,4 +1,4 @@
-"""The YAML schema of ``kind: process`` environment files: how members and clients are started and isolated."""
+"""The YAML schema of ``kind: process`` environment files, including dependencies and certificates."""
 
 from __future__ import annotations
 
@@ -6,13 +6,16 @@ from typing import Annotated, Any, Literal
 
 from pydantic import Discriminator, Field, Tag
 
-from meshkit_chaos.scenario.environment_file_model import ClientDescription, EnvironmentDescription, NetworkSettings
-from meshkit_chaos.scenario.environment_kinds.process.backing_service_yaml_schema import MAX_DEPENDENCIES, DependencyText
-from meshkit_chaos.scenario.environment_kinds.process.certificates_yaml_schema import CertificatesText
+from meshkit_chaos.scenario.environment_file_model import (
+    ClientDescription,
+    DependencyDescription,
+    EnvironmentDescription,
+    NetworkSettings,
+)
+from meshkit_chaos.scenario.metrics_server_settings import DEFAULT_FILES, CertificateSettings
 from meshkit_chaos.scenario.yaml_schema.binaries import BinaryText
 from meshkit_chaos.scenario.yaml_schema.http_tcp_command_checks import ArgumentList
-from meshkit_chaos.scenario.yaml_schema.member_drain_request import DrainText
-from meshkit_chaos.scenario.yaml_schema.membership_api_requests import MembershipText
+from meshkit_chaos.scenario.yaml_schema.membership_api_requests import DrainText, MembershipText
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import EnvironmentText
 from meshkit_chaos.scenario.yaml_schema.shared_process_keys import Files, Ports, ReadyText, user_key
 from meshkit_chaos.yaml_loading.field_types import (
@@ -28,6 +31,89 @@ from meshkit_chaos.yaml_loading.field_types import (
 )
 from meshkit_chaos.yaml_loading.key_to_field_bindings import as_list_field
 from meshkit_chaos.yaml_loading.strict_model import StrictModel
+
+MAX_DEPENDENCIES = 20
+
+
+class DependencyText(StrictModel):
+    """A service that the members depend on, such as a message bus or a database."""
+
+    name: Identifier = required_key(
+        "The name of the dependency. Its metrics get this value in the label `member`.", examples=["store"]
+    )
+    command: ArgumentList | None = optional_key(
+        "The dependency's command, as a list of arguments (no shell). May contain templates. Required, except in a simulated "
+        "environment.",
+        DependencyDescription.command,
+    )
+    env: dict[VariableName, Text] | None = optional_key(
+        "The dependency's environment variables. May contain templates.", DependencyDescription.env
+    )
+    files: Files | None = optional_key(
+        "Files to create at deployment, keyed by their path in the dependency's directory. May contain templates.",
+        DependencyDescription.files,
+    )
+    ports: Ports | None = optional_key(
+        "The names of the ports that the dependency needs. Its own settings refer to them as `${member.port.NAME}`, and "
+        "others as `${dependency.store.port.NAME}`.",
+        examples=[["client"]],
+    )
+    metrics: Line | None = optional_key(
+        "The URL of the dependency's metrics. May contain templates.", DependencyDescription.metrics
+    )
+    ready: ReadyText | None = optional_key(
+        "The dependency's readiness check. Without it, the deployment does not wait for the dependency."
+    )
+    user: Line | None = user_key("this dependency runs, instead of the common user")
+
+
+MAX_NAMES = 50
+
+
+class CertificateFilesText(StrictModel):
+    """The paths of a member's certificate files, relative to its directory. Only the member's user can read them."""
+
+    cert: Line | None = optional_key(
+        "The path of the member's certificate, available as `${certificate.cert}`.", default=DEFAULT_FILES["cert"]
+    )
+    key_file: Line | None = optional_key(
+        "The path of the member's private key, available as `${certificate.key}`.", default=DEFAULT_FILES["key"], alias="key"
+    )
+    authority: Line | None = optional_key(
+        "The path of the certificate authority that the member should trust, available as `${certificate.authority}`.",
+        default=DEFAULT_FILES["authority"],
+    )
+    pfx: Line | None = optional_key(
+        "The path of the member's certificate and private key in PKCS#12 format, without a password, available as "
+        "`${certificate.pfx}`.",
+        default=DEFAULT_FILES["pfx"],
+    )
+
+
+class CertificatesText(StrictModel):
+    """TLS certificates from a temporary certificate authority. Members, clients and probes each get their own."""
+
+    port: Identifier | None = optional_key(
+        "The port on which members serve their certificates with implicit TLS. The tool checks the served certificate there. "
+        "Required if members have several ports.",
+        examples=["client"],
+    )
+    names: Annotated[list[Line], Field(max_length=MAX_NAMES)] | None = optional_key(
+        "Additional names and addresses for each certificate, besides the member's name and address. May contain templates.",
+        as_list_field(CertificateSettings.names),
+        examples=[["${member.name}.mesh.internal"]],
+    )
+    lifetime: PositiveDuration | None = optional_key("How long the certificates are valid.", CertificateSettings.lifetime)
+    key_kind: Literal["ec", "rsa"] | None = optional_key(
+        "The key type: P-256, or RSA with 2048 bits.", CertificateSettings.key, alias="key"
+    )
+    files: CertificateFilesText | None = optional_key("The paths of a member's certificate files.")
+    reload: Literal["hup", "usr1", "usr2"] | None = optional_key(
+        "The signal that makes a member reload its certificate files. Omit it if members reload the files automatically, or "
+        "read them only at startup.",
+        examples=["hup"],
+    )
+
 
 MAX_CLIENTS = 20
 

@@ -1,4 +1,4 @@
-"""Building and linting of ``kind: simulated`` environment files."""
+"""The schema, builder and linter of ``kind: simulated`` environment files."""
 
 from __future__ import annotations
 
@@ -8,12 +8,35 @@ from msgspec import structs
 
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SimulatedMesh
 from meshkit_chaos.scenario.environment_kinds.process.document import build_programs, lint_programs
-from meshkit_chaos.scenario.environment_kinds.simulated.yaml_schema import SimulatedText, SimulationText
+from meshkit_chaos.scenario.environment_kinds.process.yaml_schema import ProcessText
 from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import KindFileFormat
-from meshkit_chaos.scenario.yaml_schema.simulated_lease import lint_lease
+from meshkit_chaos.scenario.yaml_schema.simulated_lease import LeaseText, lint_lease
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.yaml_loading.field_types import PositiveDuration, optional_key
 from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value, field_default
 from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.yaml_loading.strict_model import StrictModel
+
+
+class SimulatedText(StrictModel):
+    """The behaviour of a simulated system, which runs in virtual time."""
+
+    election: PositiveDuration | None = optional_key(
+        "How long the simulated system has no leader after it loses one. With a lease, this time starts when the lease "
+        "expires, and the default is zero.",
+        default=field_default(SimulatedMesh.election),
+    )
+    rejoin: PositiveDuration | None = optional_key("How long a restarted member takes to rejoin.", SimulatedMesh.rejoin)
+    lease: LeaseText | None = optional_key(
+        "Simulate leadership by a lease. The outage after a crash then depends on when in the lease cycle the crash happens.",
+        examples=[{"for": "8s", "renewed": "5s"}],
+    )
+
+
+class SimulationText(ProcessText):
+    """An environment file of `kind: simulated`. It accepts the keys of `kind: process`, so one file can serve both."""
+
+    simulated: SimulatedText | None = optional_key("How the simulated system behaves (only `kind: simulated`).")
 
 
 def _build_description(text: SimulationText, shared: EnvironmentDescription) -> EnvironmentDescription:

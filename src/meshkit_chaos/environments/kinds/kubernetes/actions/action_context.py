@@ -15,7 +15,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
 from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import PodIncidents
-from meshkit_chaos.environments.kinds.kubernetes.pod_start_times import PodStartTimes
+from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import PodStartTimes
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.logs import logger
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings

@@ -16,7 +16,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.pause import PodPauser
 from meshkit_chaos.environments.kinds.kubernetes.actions.process_faults import PodProcesses
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import PodLimits
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import restore_resources
-from meshkit_chaos.environments.kinds.kubernetes.actions.rollout import Rollouts
+from meshkit_chaos.environments.kinds.kubernetes.actions.upgrade import Rollouts
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import DOWN
 from meshkit_chaos.errors import EnvironmentProblem

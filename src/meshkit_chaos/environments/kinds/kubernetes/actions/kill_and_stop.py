@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, gather_all
-from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_objects import (
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import (
     ChaosObjects,
     build_pod_selector,
     format_whole_seconds,

@@ -21,7 +21,7 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import build
 from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperGone, HelperSession
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
-from meshkit_chaos.environments.kinds.kubernetes.service_routes import cluster_addresses, services_of, target_ports
+from meshkit_chaos.environments.kinds.kubernetes.service_connections import cluster_addresses, services_of, target_ports
 from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import (
     InstalledRules,
     LinkEndpoint,

@@ -16,8 +16,7 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
 from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
 from meshkit_chaos.faults import Reading
-from meshkit_chaos.faults.measurement_names import Figure
-from meshkit_chaos.faults.member_impairment_types import DrainScope
+from meshkit_chaos.faults.member_impairment_types import DrainScope, Figure
 from meshkit_chaos.json_codec import encode
 
 _NOTE: Final = "drains"

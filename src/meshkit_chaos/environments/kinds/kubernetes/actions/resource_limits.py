@@ -21,8 +21,12 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.environments.expected_limits import OUTSIDE_LIMIT, ExpectedLimits
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
-from meshkit_chaos.environments.kinds.kubernetes.actions.cgroup_counters import CgroupSample
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import MeteredSpan, PodMeter, PodMeters
+from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import (
+    CgroupSample,
+    MeteredSpan,
+    PodMeter,
+    PodMeters,
+)
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
     POD_METRICS,
@@ -36,7 +40,7 @@ from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CpuLimit, MemoryLimit, Reading
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 
 _NOTE_PREFIX: Final = "limits-"
 _UNREPLACED: Final = "a limit that the node may keep until the pod is deleted"

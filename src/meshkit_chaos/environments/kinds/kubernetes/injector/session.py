@@ -15,7 +15,7 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
 from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS
-from meshkit_chaos.environments.kinds.kubernetes.client.websocket import ChannelSocket
+from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import ChannelSocket
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import IDLE_S
 from meshkit_chaos.errors import EnvironmentProblem
 

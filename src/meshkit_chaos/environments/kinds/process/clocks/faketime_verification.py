@@ -1,21 +1,28 @@
-"""Verify that a running process really uses the member's clock, by inspecting that process.
+"""Verify that a member's processes use its shifted clock, and measure that clock.
 
 The launched program proves little: a wrapper may start a static binary, clear the environment or change the user.
 """
 
 from __future__ import annotations
 
+import asyncio
 import os
 import re
+import sys
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.kinds.process.clocks import libfaketime
+from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.environments.kinds.process.clocks import faketime_offset_file
 from meshkit_chaos.environments.kinds.process.clocks.faketime_offset_file import ClockShift
 from meshkit_chaos.environments.kinds.process.procfs import read_memory_mappings, read_proc_text, status_numbers
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import Account, can_reach_path
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
+from meshkit_chaos.errors import EnvironmentProblem
 
 _OFFSET: Final = re.compile(rb"([+-]\d+)e-9\0")
 """An offset as ``ClockFile`` writes it. libfaketime keeps the text that it read last in a static buffer."""
@@ -43,7 +50,7 @@ def has_read_offset(process: MarkedProcess, shift: ClockShift, now: int) -> bool
     loaded the library is assumed to have read the offset.
     """
     regions = read_memory_mappings(process.pid)
-    data = [region for region in regions if region.writable and region.path.endswith(libfaketime.LIBRARY_NAME)]
+    data = [region for region in regions if region.writable and region.path.endswith(faketime_offset_file.LIBRARY_NAME)]
     data += [
         region
         for region in regions
@@ -62,7 +69,7 @@ def has_read_offset(process: MarkedProcess, shift: ClockShift, now: int) -> bool
 
 
 def _has_loaded_faketime(pid: int) -> bool:
-    return libfaketime.LIBRARY_NAME in read_proc_text(pid, "maps")
+    return faketime_offset_file.LIBRARY_NAME in read_proc_text(pid, "maps")
 
 
 def _is_misconfigured(pid: int, file: Path) -> bool:
@@ -71,7 +78,7 @@ def _is_misconfigured(pid: int, file: Path) -> bool:
     Programs that set their title overwrite all variables in ``/proc``, so only an intact environment counts.
     """
     variables = dict(entry.partition("=")[::2] for entry in read_proc_text(pid, "environ").split("\0"))
-    if libfaketime.LIBRARY_NAME not in variables.get("LD_PRELOAD", ""):
+    if faketime_offset_file.LIBRARY_NAME not in variables.get("LD_PRELOAD", ""):
         return False
     return variables.get("FAKETIME_TIMESTAMP_FILE") != str(file) or "FAKETIME" in variables
 
@@ -103,3 +110,93 @@ def _is_faketime_incompatible(program: Path, _inode: int) -> bool:
     from meshkit_chaos.environments.kinds.process.clocks.faketime_compatibility_check import faketime_incompatibility  # noqa: PLC0415  # too heavy for the watchdog's start
 
     return bool(faketime_incompatibility(program, preloads=True))
+
+
+# Measure a member's clock by starting a small program with the same clock and asking it for the time.
+#
+# Each reply falls between two readings of the machine's clock, which gives every measurement an error bound.
+
+_PROGRAM: Final = "import sys, time\nfor _ in sys.stdin: print(time.time_ns(), flush=True)"
+_CLOCK: Final = SystemClock()
+_TIMEOUT_S: Final = 10.0
+_READINGS: Final = 5
+_PAUSE_S: Final = 0.02
+_MAX_MEASUREMENT_NS: Final = 10**9
+_DRIFT_TOLERANCE: Final = 0.2
+"""The allowed error of a measured drift rate, as a share of the expected rate."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClockReading:
+    """A clock's offset ``ahead`` of the machine's clock, ± ``uncertainty``, at the wall time ``at``, all in nanoseconds."""
+
+    ahead: float
+    uncertainty: float
+    at: float
+
+
+class ClockProbe:
+    """A running helper process that reports the time as a member's clock shows it."""
+
+    def __init__(self, process: asyncio.subprocess.Process) -> None:
+        self._process = process
+
+    async def read(self) -> ClockReading:
+        """Measure the clock offset several times, and return the reading with the least uncertainty."""
+        return min([await self._read_once() for _ in range(_READINGS)], key=lambda reading: reading.uncertainty)
+
+    async def measure_drift(self, expected: float) -> float:
+        """Measure how fast a member's clock gains on the machine's clock, in seconds per second.
+
+        Returns as soon as the measurement confirms the ``expected`` rate, and otherwise after a full second.
+        """
+        first = await self.read()
+        while True:
+            await asyncio.sleep(_PAUSE_S)
+            last = await self.read()
+            elapsed, tolerance = last.at - first.at, _DRIFT_TOLERANCE * abs(expected)
+            gained = (last.ahead - first.ahead) / elapsed
+            if elapsed >= _MAX_MEASUREMENT_NS or (
+                first.uncertainty + last.uncertainty <= tolerance * elapsed and abs(gained - expected) <= tolerance
+            ):
+                return gained
+
+    async def _read_once(self) -> ClockReading:
+        """Measure the offset of a member's clock from the machine's clock, with one request to the helper process."""
+        assert self._process.stdin is not None
+        assert self._process.stdout is not None
+        before = _CLOCK.wall_ns()
+        self._process.stdin.write(b"\n")
+        line = await self._process.stdout.readline()
+        after = _CLOCK.wall_ns()
+        if not line:
+            raise EnvironmentProblem("a test program that uses the member's clock could not read the time")
+        middle = (before + after) / 2
+        return ClockReading(ahead=int(line) - middle, uncertainty=(after - before) / 2, at=middle)
+
+
+@asynccontextmanager
+async def start_clock_probe(variables: Mapping[str, str]) -> AsyncIterator[ClockProbe]:
+    """Run a helper process that reports the time under a member's libfaketime ``variables``, for the ``with`` block.
+
+    Raises EnvironmentProblem if it cannot be started or does not respond in time.
+    """
+    try:
+        process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-I", "-S", "-c", _PROGRAM),
+            env=dict(variables),
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,
+        )
+    except OSError as error:
+        raise EnvironmentProblem(f"cannot start a test program to read the member's clock: {error.strerror}") from error
+    try:
+        async with asyncio.timeout(_TIMEOUT_S):
+            yield ClockProbe(process)
+    except (TimeoutError, ConnectionError) as error:
+        raise EnvironmentProblem(f"the member's clock could not be read within {_TIMEOUT_S:g} s") from error
+    finally:
+        if process.returncode is None:
+            process.kill()
+        await process.wait()

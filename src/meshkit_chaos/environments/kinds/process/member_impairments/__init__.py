@@ -2,8 +2,10 @@
 
 from meshkit_chaos.environments.kinds.process.member_impairments.apply_and_revert_lifecycle import MemberConditions
 from meshkit_chaos.environments.kinds.process.member_impairments.handler_interface import ConditionHandler, MemberContext
-from meshkit_chaos.environments.kinds.process.member_impairments.handler_registry import condition_unavailable_reason
-from meshkit_chaos.environments.kinds.process.member_impairments.host_capability_check import describe_unsupported_faults
+from meshkit_chaos.environments.kinds.process.member_impairments.host_capability_check import (
+    condition_unavailable_reason,
+    describe_unsupported_faults,
+)
 
 __all__ = [
     "ConditionHandler",

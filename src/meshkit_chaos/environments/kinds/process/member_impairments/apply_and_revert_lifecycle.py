@@ -18,12 +18,11 @@ from typing import Final
 import msgspec
 from msgspec import structs
 
-from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments.actions.action_apply_and_undo import ACTION_HANDLERS, MemberActions
 from meshkit_chaos.environments.actions.one_off_handler_interface import LocalMemberAccess
 from meshkit_chaos.environments.kinds.process.certificates import with_certificates
 from meshkit_chaos.environments.kinds.process.member_impairments.handler_interface import MemberContext
-from meshkit_chaos.environments.kinds.process.member_impairments.handler_registry import CONDITION_HANDLERS
+from meshkit_chaos.environments.kinds.process.member_impairments.host_capability_check import CONDITION_HANDLERS
 from meshkit_chaos.environments.kinds.process.member_impairments.stored_data_faults import StoredDataFaults
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
 from meshkit_chaos.environments.state_directory import MemberSpec
@@ -32,7 +31,8 @@ from meshkit_chaos.faults import ConditionName, Impose, Lift, ProcessHit, Readin
 from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
 from meshkit_chaos.json_codec import decode, encode
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.environment_kinds.process.settings_required_by_faults import available_conditions, required_setting
+from meshkit_chaos.scenario.environment_kinds.process.kind import available_conditions, required_setting
+from meshkit_chaos.scratch import write_durably
 
 _FOLDER: Final = ".conditions"
 _LAYERS: Final = "layers"

@@ -14,12 +14,11 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments import process_lookup_by_marker
 from meshkit_chaos.environments.kinds.process.certificates import CertificateStore, ServedCertificate, fetch_served_certificate
-from meshkit_chaos.environments.kinds.process.certificates.authority import CertificatePair
 from meshkit_chaos.environments.kinds.process.certificates.store import (
     CertificateFiles,
+    CertificatePair,
     member_files,
     read_certificate_files,
     write_private_files,
@@ -34,9 +33,10 @@ from meshkit_chaos.environments.kinds.process.member_impairments.symlink_safe_fi
 from meshkit_chaos.environments.state_directory import ports_of
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, OtherCertificate
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.scenario.tls_certificate_settings import AUTHORITY, CERT, KEY, PFX, CertificateSettings
+from meshkit_chaos.scenario.metrics_server_settings import AUTHORITY, CERT, KEY, PFX, CertificateSettings
+from meshkit_chaos.scratch import write_durably
 
 WRONG_NAME: Final = "somebody-else.invalid"
 _REPLACEMENT_DIR: Final = "other"

@@ -10,10 +10,13 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.process.clocks import libfaketime
+from meshkit_chaos.environments.kinds.process.clocks import faketime_offset_file
 from meshkit_chaos.environments.kinds.process.clocks.faketime_offset_file import ClockFile
-from meshkit_chaos.environments.kinds.process.clocks.faketime_verification import has_machine_clock, has_read_offset
-from meshkit_chaos.environments.kinds.process.clocks.offset_probe import start_clock_probe
+from meshkit_chaos.environments.kinds.process.clocks.faketime_verification import (
+    has_machine_clock,
+    has_read_offset,
+    start_clock_probe,
+)
 from meshkit_chaos.environments.kinds.process.member_impairments.descriptor_limit import is_out_of_descriptors
 from meshkit_chaos.environments.kinds.process.member_impairments.handler_interface import MemberContext
 from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables
@@ -22,7 +25,7 @@ from meshkit_chaos.environments.kinds.process.run_as_user_lookup import account_
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, find_marked, kill_processes
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, MovedClock
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 
 _CLOCK: Final = SystemClock()
 _TRAVERSABLE_MODE: Final = 0o711
@@ -37,12 +40,14 @@ class ClockShiftHandler:
 
     def unavailable_reason(self) -> str:
         return (
-            "" if libfaketime.find_library() else "libfaketime is not installed (Debian and Ubuntu: apt-get install faketime)"
+            ""
+            if faketime_offset_file.find_library()
+            else "libfaketime is not installed (Debian and Ubuntu: apt-get install faketime)"
         )
 
     def variables(self, member: MemberContext) -> Mapping[str, str]:
         """Create a member's clock offset file, and return the environment variables that make it load ``libfaketime``."""
-        if libfaketime.find_library() is None:
+        if faketime_offset_file.find_library() is None:
             return {}
         file, account = ClockFile(member.notes), account_to_switch_to(member.spec.user)
         try:
@@ -51,7 +56,7 @@ class ClockShiftHandler:
                 _allow_traversal(member.notes.parents[1], member)
         except OSError as error:
             raise EnvironmentProblem(f"cannot give {member.spec.name} its own clock: {error.strerror}") from error
-        libfaketime.create_shared_state(member.spec, member.marker, account.owner if account is not None else None)
+        faketime_offset_file.create_shared_state(member.spec, member.marker, account.owner if account is not None else None)
         return _clock_variables(member, file.path)
 
     async def apply(self, member: MemberContext, conditions: Sequence[Condition]) -> None:
@@ -93,7 +98,7 @@ class ClockShiftHandler:
             }
 
     def end(self, member: MemberContext) -> Sequence[str]:
-        return libfaketime.remove_shared_state(member.spec, member.marker)
+        return faketime_offset_file.remove_shared_state(member.spec, member.marker)
 
 
 def _allow_traversal(top: Path, member: MemberContext) -> None:
@@ -162,7 +167,9 @@ def _clock_variables(member: MemberContext, file: Path) -> dict[str, str]:
 
     Raises EnvironmentProblem if ``libfaketime`` is not installed.
     """
-    library_path = libfaketime.find_library()
+    library_path = faketime_offset_file.find_library()
     if library_path is None:
         raise EnvironmentProblem(f"libfaketime, which provides the clock of {member.spec.name}, is no longer installed")
-    return libfaketime.faketime_variables(file, library_path, member.description.clock, spec=member.spec, marker=member.marker)
+    return faketime_offset_file.faketime_variables(
+        file, library_path, member.description.clock, spec=member.spec, marker=member.marker
+    )

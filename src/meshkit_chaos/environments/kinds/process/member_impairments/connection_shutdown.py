@@ -13,8 +13,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, read_process_stat
-from meshkit_chaos.environments.syscalls import pidfd_getfd, pidfd_open
+from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, pidfd_getfd, pidfd_open, read_process_stat
 
 _SOCKET: Final = "socket:"
 

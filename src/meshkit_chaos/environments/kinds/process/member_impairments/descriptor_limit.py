@@ -16,7 +16,6 @@ from collections.abc import Collection, Mapping, Sequence
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.durable_files import write_durably
 from meshkit_chaos.environments.kinds.process.member_impairments.cgroups import read_words
 from meshkit_chaos.environments.kinds.process.member_impairments.handler_interface import MemberContext
 from meshkit_chaos.environments.kinds.process.member_impairments.resource_exhaustion_log_errors import (
@@ -28,8 +27,9 @@ from meshkit_chaos.environments.kinds.process.procfs import open_files, read_pro
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, DescriptorLimit
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.scratch import write_durably
 
 _ORIGINAL_LIMITS = "usual"
 _APPLIED_LIMITS = "set"

@@ -20,7 +20,7 @@ from meshkit_chaos.environments.kinds.process.member_impairments.resource_exhaus
 from meshkit_chaos.environments.kinds.process.procfs import open_files, read_proc_text
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, DiskFill
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 
 FILLER_FILE: Final = ".filled-by-meshkit-chaos"
 _FILL_RECORD: Final = "left"

@@ -14,7 +14,7 @@ from meshkit_chaos.environments.actions.one_off_handler_interface import LocalMe
 from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
 from meshkit_chaos.environments.state_directory import MemberSpec
 from meshkit_chaos.faults import Condition
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
 
 

@@ -1,16 +1,41 @@
-"""Check, before anything is deployed, whether this machine can impose the conditions that a plan needs."""
+"""The handler for each kind of condition, and the check of whether this machine supports it."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import Final
 
+from meshkit_chaos.environments.kinds.process.loop_mounted_disk import disks_unavailable_reason
+from meshkit_chaos.environments.kinds.process.member_impairments.certificate_replacement import CertificateHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.clock_shift import ClockShiftHandler
 from meshkit_chaos.environments.kinds.process.member_impairments.connection_shutdown import disconnect_unavailable_reason
-from meshkit_chaos.environments.kinds.process.member_impairments.handler_registry import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.member_impairments.descriptor_limit import DescriptorLimitHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.full_disk import FullDiskHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.handler_interface import ConditionHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.memory_limit import CpuLimitHandler, MemoryLimitHandler
+from meshkit_chaos.environments.kinds.process.member_impairments.slow_disk import SlowDiskHandler
 from meshkit_chaos.environments.kinds.process.run_as_user_lookup import has_capability, members_with_other_user
-from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
+from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, ConditionName
 from meshkit_chaos.plan import InjectNode, Plan
 from meshkit_chaos.scenario.model import Target
+
+CONDITION_HANDLERS: Final[dict[ConditionName, ConditionHandler]] = {
+    "limit-descriptors": DescriptorLimitHandler(),
+    "replace-certificate": CertificateHandler(),
+    "limit-cpu": CpuLimitHandler(),
+    "limit-memory": MemoryLimitHandler(),
+    "fill-disk": FullDiskHandler(),
+    "limit-io": SlowDiskHandler(),
+    "move-clock": ClockShiftHandler(),
+}
+
+
+def condition_unavailable_reason(name: ConditionName) -> str:
+    """Return why this machine cannot impose a kind of lasting fault, such as ``limit-cpu``, or "" if it can."""
+    if name == "discard-unsynced":
+        return disks_unavailable_reason()
+    return CONDITION_HANDLERS[name].unavailable_reason() if name in CONDITION_HANDLERS else ""
+
 
 _CAP_SYS_RESOURCE: Final = 24
 

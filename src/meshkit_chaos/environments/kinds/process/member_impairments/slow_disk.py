@@ -26,7 +26,7 @@ from meshkit_chaos.environments.kinds.process.member_impairments.handler_interfa
 from meshkit_chaos.environments.kinds.process.procfs import read_proc_text
 from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Condition, IoLimit
-from meshkit_chaos.faults.measurement_names import Figure
+from meshkit_chaos.faults.member_impairment_types import Figure
 
 _DEVICES: Final = Path("/sys/dev/block")
 _SECTOR: Final = 512
