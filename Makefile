@@ -77,7 +77,7 @@ lock:  ## Pin all dependencies again (needs uv).
 	uv pip compile -q --universal --generate-hashes --python-version 3.11 --no-header --no-emit-index-url --no-annotate \
 	  pyproject.toml --all-extras --group dev --group ci -c requirements/dev.txt -o requirements/ci.txt
 	echo hatchling | uv pip compile -q --universal --python-version 3.11 --no-header --no-emit-index-url --no-annotate \
-	  pyproject.toml - --all-extras -c requirements/dev.txt -o src/meshkit_chaos/pipelines/constraints.txt
+	  pyproject.toml - --all-extras -c requirements/dev.txt -o src/meshkit_chaos/ci/pipelines/constraints.txt
 	echo pip | uv pip compile -q --universal --generate-hashes --python-version 3.11 --no-header --no-emit-index-url --no-annotate \
 	  - -o requirements/pip.txt
 

@@ -12,10 +12,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.judge.recovery_time_estimator import MeasuredInterval, Reading, RecoveryQuery, estimate_recovery
-from meshkit_chaos.promql import Evaluator, parse, to_single_number
-from meshkit_chaos.promql.series_and_storage_types import Series, make_labels
 from meshkit_chaos.slo import Band
+from meshkit_chaos.slo.promql import Evaluator, parse, to_single_number
+from meshkit_chaos.slo.promql.storage import Series, make_labels
+from meshkit_chaos.verdict.objectives.estimator import MeasuredInterval, Reading, RecoveryQuery, estimate_recovery
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 sys.path.append(str(DOCS))

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from git_bayesect import Bisector
 
-from meshkit_chaos.bisect.commit_run_results import InjectionPoint
+from meshkit_chaos.bisect.trials import InjectionPoint
 
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.append(str(ROOT / "tests" / "bisect"))

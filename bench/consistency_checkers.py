@@ -11,8 +11,8 @@ import tempfile
 import time
 from pathlib import Path
 
-from meshkit_chaos.consistency.jepsen_format import read_history
-from meshkit_chaos.consistency.model_registry import check_history
+from meshkit_chaos.slo.consistency.jepsen_format import read_history
+from meshkit_chaos.slo.consistency.registry import check_history
 
 SET_OPERATIONS = 1_000_000
 

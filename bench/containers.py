@@ -16,14 +16,14 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.command_allowlist import NO_COMMANDS
-from meshkit_chaos.environments.external_tool_runner import capture_output
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.environments.commands.allowlist import NO_COMMANDS
+from meshkit_chaos.environments.commands.tools import capture_output
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
-from meshkit_chaos.environments.kinds.compose.engine_client import find_compose
+from meshkit_chaos.environments.kinds.compose.engine.client import find_compose
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
+from meshkit_chaos.scenario.loading import load_environment
+from meshkit_chaos.verdict.results import read_results
 
 ROOT = Path(__file__).resolve().parents[1]
 PACK, EXAMPLE = ROOT / "src/meshkit_chaos/packs/etcd", ROOT / "examples/etcd"

@@ -15,13 +15,13 @@ from math import comb
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.campaign.scenario_test_runner import simulate_scenario
-from meshkit_chaos.judge.invocation_verdict import SIGNIFICANCE_LEVEL, fisher_p_value
-from meshkit_chaos.judge.repeated_run_verdicts import failure_probability
+from meshkit_chaos.run.scenario_tests.runner import simulate_scenario
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 from meshkit_chaos.scenario.model import Repeats
-from meshkit_chaos.scenario.scenario_test_model import World, WorldWindow
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.scenario.testing.model import World, WorldWindow
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.repeats.invocation import SIGNIFICANCE_LEVEL, fisher_p_value
+from meshkit_chaos.verdict.repeats.scenario import failure_probability
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 sys.path.append(str(DOCS))

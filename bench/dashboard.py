@@ -32,23 +32,23 @@ sys.path[:0] = [str(TESTS / room) for room in ("history",)]
 
 from postgres_server import run_postgres
 
-from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
 from meshkit_chaos.dashboard.cache import CachedReader
-from meshkit_chaos.dashboard.data_source_assembly import (
+from meshkit_chaos.dashboard.live_sources import (
     LiveSources,
     preload_msgspec_types,
 )
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.server.json_api_endpoints import ENDPOINTS, Api, call_endpoint
+from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, call_endpoint
 from meshkit_chaos.dashboard.server.startup import GC_THRESHOLDS
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.history.database import Database, open_postgres, open_sqlite
-from meshkit_chaos.history.index_version import index_version
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.gate.policy.loader import load_policy
+from meshkit_chaos.history.index.database import Database, open_postgres, open_sqlite
+from meshkit_chaos.history.index.overview import DatabaseOverview
+from meshkit_chaos.history.index.version import index_version
+from meshkit_chaos.slo.json_codec import encode
 
 POLICY = b"""version: 1
 match: commit
@@ -169,22 +169,20 @@ def requests_by_kind(sources: DataSources, many: SyntheticHistory, *, count: int
         return lambda: encode(call_endpoint(api, ENDPOINTS[number], asked))
 
     overviews = (
-        page_url_paths.READINESS,
-        page_url_paths.GRID,
-        page_url_paths.COVERAGE,
-        page_url_paths.COMPARE,
-        page_url_paths.GATE,
-        page_url_paths.BINARIES,
-        page_url_paths.DELIVERIES,
+        urls.READINESS,
+        urls.GRID,
+        urls.COVERAGE,
+        urls.COMPARE,
+        urls.GATE,
+        urls.BINARIES,
+        urls.DELIVERIES,
     )
     return {
         **{path: [page(path)] * count for path in overviews},
-        "scenario/…": [page(page_url_paths.scenario_page(one)) for one in scenarios],
-        "invocation/…": [page(page_url_paths.invocation_page(one)) for one in invocations],
-        "run/… (from the index)": [page(page_url_paths.run_page(one)) for one in runs],
-        "compare.html?before=&after=": [
-            page(page_url_paths.COMPARE, before=one, after=other) for one, other in pairwise(invocations)
-        ],
+        "scenario/…": [page(urls.scenario_page(one)) for one in scenarios],
+        "invocation/…": [page(urls.invocation_page(one)) for one in invocations],
+        "run/… (from the index)": [page(urls.run_page(one)) for one in runs],
+        "compare.html?before=&after=": [page(urls.COMPARE, before=one, after=other) for one, other in pairwise(invocations)],
         "/metrics": [lambda: feeds.metrics().encode()] * count,
         "/badge/release.svg": [lambda: _bytes(feeds.render_badge_at("release.svg"))] * count,
         "/badge/module/….svg": [lambda: _bytes(feeds.render_badge_at("module/gossip-core.svg"))] * count,

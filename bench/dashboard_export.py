@@ -23,8 +23,8 @@ from msgspec import structs
 from virtual_runs import scenario_file_text, scenario_text
 
 from meshkit_chaos.dashboard.export_selection import select_detailed
-from meshkit_chaos.history.index_locks_and_writes import delete_invocation, put_invocation
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview
+from meshkit_chaos.history.index.overview import DatabaseOverview
+from meshkit_chaos.history.index.writes import delete_invocation, put_invocation
 
 DAY = 86_400 * SECOND
 

@@ -12,15 +12,15 @@ import time
 from importlib.resources import files
 from pathlib import Path
 
-from meshkit_chaos.cli.demo import as_simulated
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.execution.environment_per_run import RunObservers, ScheduledRun, SimulatedRunTarget
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.cli.start.demo import as_simulated
 from meshkit_chaos.plan import make_plan
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import Journal
-from meshkit_chaos.run_journal.stored_run_reader import read_record
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.run.targets.per_run import RunObservers, ScheduledRun, SimulatedRunTarget
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import Journal
+from meshkit_chaos.verdict.journal.reader import read_record
 
 DEMO = files("meshkit_chaos") / "demo"
 MEMORY = Path("/dev/shm")

@@ -11,9 +11,9 @@ from pathlib import Path
 from statistics import median
 
 from meshkit_chaos.plan import HoldNode
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record, fault_windows
 
 KEPT = Path(__file__).parent.parent / "tests" / "journals"
 

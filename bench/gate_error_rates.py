@@ -15,9 +15,9 @@ from pathlib import Path
 
 from msgspec import structs
 
-from meshkit_chaos.gate.exact_statistics import TimeInterval
-from meshkit_chaos.gate.policy_data_model import Alternative, Baseline, Regression
-from meshkit_chaos.gate.release_comparison import ObjectiveSample, compare_samples
+from meshkit_chaos.gate.policy.model import Alternative, Baseline, Regression
+from meshkit_chaos.gate.regression.comparison import ObjectiveSample, compare_samples
+from meshkit_chaos.history.trends.statistics import TimeInterval
 from meshkit_chaos.slo import Duration, Ratio
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"

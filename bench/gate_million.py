@@ -13,13 +13,13 @@ from pathlib import Path
 
 from history_million import SCENARIOS, START, fill
 
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.gate.sources import Sources
-from meshkit_chaos.history.database import open_sqlite
-from meshkit_chaos.history.index_reader import IndexReader
+from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evidence.sources import Sources
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.policy.loader import load_policy
+from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.index.database import open_sqlite
+from meshkit_chaos.history.index.reader import IndexReader
 
 POLICIES = {
     "by commit": "match: commit\nrequirements:\n  - {id: all, scenarios: ['*']}\n",

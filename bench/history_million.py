@@ -16,12 +16,12 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.database import open_sqlite
-from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.index_tables import runs
-from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.history.index.database import open_sqlite
+from meshkit_chaos.history.index.tables import runs
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.history.store import History
+from meshkit_chaos.history.stores.folder import FolderStore
 
 SCENARIOS = [f"scenario-{number:02d}" for number in range(20)]
 SECOND = 10**9

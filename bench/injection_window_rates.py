@@ -13,13 +13,13 @@ from dataclasses import dataclass
 from math import ceil
 from pathlib import Path
 
-from meshkit_chaos.gate.exact_statistics import TimeInterval
-from meshkit_chaos.gate.policy_data_model import Alternative, Baseline, Regression
-from meshkit_chaos.gate.release_comparison import ObjectiveSample, compare_samples
-from meshkit_chaos.judge.repeated_run_verdicts import failure_probability
+from meshkit_chaos.gate.policy.model import Alternative, Baseline, Regression
+from meshkit_chaos.gate.regression.comparison import ObjectiveSample, compare_samples
+from meshkit_chaos.history.trends.statistics import TimeInterval
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.scenario.model import Repeats
 from meshkit_chaos.slo import Duration, Ratio
+from meshkit_chaos.verdict.repeats.scenario import failure_probability
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 sys.path.append(str(DOCS))

@@ -13,18 +13,18 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
-from meshkit_chaos.gate.sources import Sources
-from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.decision.recent_failures import REQUIRED_PASSES
+from meshkit_chaos.gate.evidence.sources import Sources
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.policy.loader import load_policy
+from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.history.model import PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.trends.changes import find_lasting_changes, runs_oldest_first
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.trends.lasting_change_summaries import find_lasting_changes, runs_oldest_first
+from meshkit_chaos.verdict.model import VerdictName
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
 sys.path.append(str(DOCS))

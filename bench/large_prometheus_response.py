@@ -91,22 +91,22 @@ def build_matrix(series: int, samples: int) -> bytes:
 
 async def run_meshkit_chaos(url: str, samples: int, *, sliced: bool, limit: float) -> None:
     """Go from the query to the recovery interval in this process."""
+    from meshkit_chaos.base.clock import SystemClock  # noqa: PLC0415
     from meshkit_chaos.cli import reduce_gc_frequency  # noqa: PLC0415  # what is imported counts as memory: only where it is used
-    from meshkit_chaos.clock import SystemClock  # noqa: PLC0415
-    from meshkit_chaos.judge.indicator_series import series_of, to_readings  # noqa: PLC0415
-    from meshkit_chaos.judge.recovery_time_estimator import RecoveryQuery, estimate_recovery  # noqa: PLC0415
-    from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries, RequestFailure, SourceWindow  # noqa: PLC0415
-    from meshkit_chaos.metric_collection.metrics_server_requests import (  # noqa: PLC0415
+    from meshkit_chaos.environments.sampling.servers.interface import RawSeries, RequestFailure, SourceWindow  # noqa: PLC0415
+    from meshkit_chaos.environments.sampling.servers.prometheus import PrometheusApi  # noqa: PLC0415
+    from meshkit_chaos.environments.sampling.servers.requests import (  # noqa: PLC0415
         ServerSession,
         SourceSecrets,
         open_server_client,
     )
-    from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi  # noqa: PLC0415
-    from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule  # noqa: PLC0415
-    from meshkit_chaos.run_journal.completed_run_data import Record  # noqa: PLC0415
-    from meshkit_chaos.run_journal.in_memory_sample_store import Recorder  # noqa: PLC0415
-    from meshkit_chaos.scenario.metrics_server_settings import ServerAccess  # noqa: PLC0415
+    from meshkit_chaos.environments.sampling.servers.rounds import ClockMap, RoundAssembler, ScrapeSchedule  # noqa: PLC0415
+    from meshkit_chaos.scenario.environment.settings import ServerAccess  # noqa: PLC0415
     from meshkit_chaos.slo import Band, Duration, Indicator  # noqa: PLC0415
+    from meshkit_chaos.verdict.journal.record import Record  # noqa: PLC0415
+    from meshkit_chaos.verdict.journal.sample_store import Recorder  # noqa: PLC0415
+    from meshkit_chaos.verdict.objectives.estimator import RecoveryQuery, estimate_recovery  # noqa: PLC0415
+    from meshkit_chaos.verdict.series import series_of, to_readings  # noqa: PLC0415
 
     reduce_gc_frequency()  # as the command does it
     folder = Path()
@@ -215,7 +215,7 @@ async def run_method(name: str, command: Sequence[str]) -> float:
 
 async def print_table(series: int, samples: int, *, limit: float, python: str) -> None:
     """Serve the response, and measure each method."""
-    from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback  # noqa: PLC0415
+    from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request, serve_on_loopback  # noqa: PLC0415
 
     body = build_matrix(series, samples)
     print(f"{series:,} series × {samples:,} samples, {len(body) / 1e6:.0f} MB; aim: {AIM_S:g} s, {AIM_MB} MB")

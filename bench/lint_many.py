@@ -9,7 +9,7 @@ from importlib.resources import files
 import yaml
 
 from meshkit_chaos.cli import reduce_gc_frequency
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 
 DEMO = files("meshkit_chaos") / "demo"
 

@@ -13,7 +13,7 @@ sys.path.insert(0, str(Path(__file__).parents[1] / "tests" / "scenario"))
 from hostile_texts import FEW_VALUES, REFUSED_EARLY, TOO_LARGE  # the same texts that the tests read
 
 from meshkit_chaos.cli import reduce_gc_frequency
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.scenario.loading import load_scenarios
 
 
 def main() -> None:

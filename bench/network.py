@@ -20,10 +20,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from meshkit_chaos.environments.network.isolated.client import IsolatedNetwork
+from meshkit_chaos.environments.network.isolated.messages import assign_addresses
 from meshkit_chaos.faults import LinkPolicy, Shape, Unshape
-from meshkit_chaos.network.control_socket_messages import assign_addresses
-from meshkit_chaos.network.namespace_control_client import IsolatedNetwork
-from meshkit_chaos.scenario.environment_file_model import NetworkSettings
+from meshkit_chaos.scenario.environment.model import NetworkSettings
 from meshkit_chaos.slo import Duration, Ratio
 
 PORT: Final = 7000

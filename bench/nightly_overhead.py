@@ -28,19 +28,19 @@ from git_http_server import Traffic, serve_git
 from msgspec import structs
 
 import meshkit_chaos
-from meshkit_chaos.clock import ManualClock, ulid
-from meshkit_chaos.gate.stored_decisions import StoredDecisions
-from meshkit_chaos.git import config_variables
-from meshkit_chaos.history.announcement_files import announcement_name
-from meshkit_chaos.history.evidence_archives import pack_bundle, unpack_bundle
-from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.gate_decision_file_names import decision_name
-from meshkit_chaos.history.invocation_records import InvocationRecord, encode_record
-from meshkit_chaos.history.member_log_archives import log_archive_name
-from meshkit_chaos.history.notification_delivery_files import encode_delivery, read_delivery
-from meshkit_chaos.history.storage_url_opener import open_remote_store
-from meshkit_chaos.history.stored_files import StoredFiles
-from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.base.clock import ManualClock, ulid
+from meshkit_chaos.base.git import config_variables
+from meshkit_chaos.gate.log.stored import StoredDecisions
+from meshkit_chaos.history.files.announcements import announcement_name
+from meshkit_chaos.history.files.bundles import pack_bundle, unpack_bundle
+from meshkit_chaos.history.files.decisions import decision_name
+from meshkit_chaos.history.files.deliveries import encode_delivery, read_delivery
+from meshkit_chaos.history.files.inventory import StoredFiles
+from meshkit_chaos.history.files.logs import log_archive_name
+from meshkit_chaos.history.files.records import InvocationRecord, encode_record
+from meshkit_chaos.history.opening import open_remote_store
+from meshkit_chaos.history.stores.folder import FolderStore
+from meshkit_chaos.slo.json_codec import decode, encode
 
 DAY = 86_400 * 10**9
 TOOL = (sys.executable, "-m", "meshkit_chaos")

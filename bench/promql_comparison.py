@@ -17,8 +17,8 @@ sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "promql"))
 
 from prometheus_server import PrometheusServer
 
-from meshkit_chaos.promql import EvaluationSettings, Evaluator, Series, make_labels, parse
-from meshkit_chaos.run_journal.sample_rows import Samples
+from meshkit_chaos.slo.promql import EvaluationSettings, Evaluator, Series, make_labels, parse
+from meshkit_chaos.verdict.journal.samples import Samples
 
 S = 10**9
 STEP = 5 * S

@@ -6,10 +6,10 @@ import asyncio
 import sys
 import time
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.metric_collection import MetricFilter, Scraper, create_scrape_client, parse_page
-from meshkit_chaos.run_journal.sample_rows import Round
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.sampling import MetricFilter, Scraper, create_scrape_client, parse_page
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.journal.samples import Round
 
 LINES = 1250
 SECONDS = 2.0

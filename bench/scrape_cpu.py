@@ -19,8 +19,8 @@ from pathlib import Path
 
 import httpx2
 
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.reader import read_record
 
 EVERY_S = 0.25
 WARM_UP_S = 8

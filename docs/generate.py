@@ -20,21 +20,21 @@ from typing import Any, Final
 import click
 import msgspec
 
-from meshkit_chaos import errors
-from meshkit_chaos.campaign import invocation_event_log
+from meshkit_chaos.base import errors
 from meshkit_chaos.cli.app import cli
-from meshkit_chaos.faults import CATALOGUE, Fault, LinkPolicy, PacketCounts, member_action_types
-from meshkit_chaos.gate.json_schema_and_reference import gate_reference
+from meshkit_chaos.faults import CATALOGUE, Fault, LinkPolicy, PacketCounts, actions
+from meshkit_chaos.gate.output.data import decision_schema_json
+from meshkit_chaos.gate.reference import gate_reference
 from meshkit_chaos.notify.channels.webhook.sender import webhook_schema_json
-from meshkit_chaos.notify.routes_file_yaml_keys import notify_reference
-from meshkit_chaos.project.yaml_keys import project_reference
-from meshkit_chaos.promql import supported_subset
-from meshkit_chaos.promql.syntax_tree import ARITHMETIC, COMPARISONS, SET_OPERATORS
-from meshkit_chaos.report.gate_junit import decision_schema_json
+from meshkit_chaos.notify.routes.schema import notify_reference
 from meshkit_chaos.report.verdict_json import verdict_schema_json
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.executable_info import BinaryFacts
-from meshkit_chaos.scenario.reference_docs_generator import grammar_reference, rules_reference
+from meshkit_chaos.scenario.project.schema import project_reference
+from meshkit_chaos.scenario.reference import grammar_reference, rules_reference
+from meshkit_chaos.slo.promql import supported_subset
+from meshkit_chaos.slo.promql.syntax_tree import ARITHMETIC, COMPARISONS, SET_OPERATORS
+from meshkit_chaos.verdict import invocation_log
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.executables import BinaryFacts
 
 DOCS: Final = Path(__file__).resolve().parent
 sys.path.insert(0, str(DOCS))
@@ -135,22 +135,22 @@ def journal_page() -> str:
     parts.append(
         "## The invocation log\n\nThese lines are in `invocation.jsonl`, in the results directory, without `seq` and `t`.\n"
     )
-    for line in event_types(invocation_event_log.Line):
+    for line in event_types(invocation_log.Line):
         parts.append(_event(line))
     parts.append("## Values inside events\n")
     for value in (
         ev.MemberUp,
         BinaryFacts,
-        member_action_types.MemberState,
+        actions.MemberState,
         LinkPolicy,
         PacketCounts,
-        invocation_event_log.AnnouncedScenario,
+        invocation_log.AnnouncedScenario,
     ):
         parts.append(_value(value))
     parts.append("### lever call\n\nAn action on a member. The `lever` field gives its type. Every action is idempotent.\n")
     calls = [
         f"| `{call.__struct_config__.tag}` | {_field_names(call)} | {_cell(_prose(_own(call)))} |"
-        for call in event_types(member_action_types.LeverCall)
+        for call in event_types(actions.LeverCall)
     ]
     parts.append(_table("| lever | fields | meaning |", calls))
     return "\n".join(parts).rstrip("\n") + "\n"
@@ -211,7 +211,7 @@ _NAMED: Final = {type(None): "`null`", str: "string", int: "integer", float: "nu
 def _type(hint: Any) -> str:
     if hint in _NAMED:
         return _NAMED[hint]
-    if hint == member_action_types.LeverCall:
+    if hint == actions.LeverCall:
         return "[lever call](#lever-call)"
     origin, args = typing.get_origin(hint), typing.get_args(hint)
     if origin is typing.Literal:
@@ -241,10 +241,7 @@ def faults_page() -> str:
         "## Actions\n\nActions are called `levers` in YAML. `meshkit-chaos plan` rejects a fault that needs an action "
         "that the environment does not support.\n"
     )
-    rows = [
-        f"| `{call.__struct_config__.tag}` | {_cell(_prose(_own(call)))} |"
-        for call in event_types(member_action_types.LeverCall)
-    ]
+    rows = [f"| `{call.__struct_config__.tag}` | {_cell(_prose(_own(call)))} |" for call in event_types(actions.LeverCall)]
     parts.append(_table("| action | meaning |", rows))
     return "\n".join(parts).rstrip("\n") + "\n"
 

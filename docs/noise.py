@@ -15,23 +15,23 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.policy_loader import load_policy, parse_overrides
-from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
-from meshkit_chaos.gate.sources import Sources
-from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evidence.sources import Sources
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.policy.loader import load_policy, parse_overrides
+from meshkit_chaos.gate.policy.model import Policy
+from meshkit_chaos.gate.policy.schema import parse_instant_ns
+from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, VerdictName
-from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Receipt
-from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides
-from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly
-from meshkit_chaos.notify.result_notification_decisions import decide_notifications
-from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.notify.routing_config_model import Routing
-from meshkit_chaos.notify.ticket_lifecycle import TrackerTicket, choose_ticket_step
+from meshkit_chaos.history.model import PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.notify.decisions.gate import decide_gate, decide_overrides
+from meshkit_chaos.notify.decisions.missing_nightly import decide_nightly
+from meshkit_chaos.notify.decisions.results import decide_notifications
+from meshkit_chaos.notify.model import Delivery, NotifyAction, Receipt
+from meshkit_chaos.notify.routes.loader import load_routing
+from meshkit_chaos.notify.routes.model import Routing
+from meshkit_chaos.notify.tickets.lifecycle import TrackerTicket, choose_ticket_step
+from meshkit_chaos.verdict.model import EnvironmentName, VerdictName
 
 NIGHTS: Final = 60
 HOUR: Final = 3600 * 10**9

@@ -9,7 +9,7 @@ from typing import Final
 from noise import Team, lived
 from parts import with_part
 
-from meshkit_chaos.notify.delivery_types import NotifyAction
+from meshkit_chaos.notify.model import NotifyAction
 
 _PAGE: Final = Path(__file__).resolve().parent / "notifications.md"
 _INTRODUCTION: Final = "The table shows how many messages each recipient gets, next to two simpler ways of alerting:"

@@ -16,16 +16,16 @@ from typing import Final
 
 from markupsafe import Markup
 
-from meshkit_chaos.campaign.scenario_test_runner import simulate_scenario
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
-from meshkit_chaos.report import svg_elements
-from meshkit_chaos.report.chart_axes import TimeAxis
-from meshkit_chaos.report.report_data import PointLike, build_run_report
-from meshkit_chaos.report.run_charts import draw_run_charts
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
-from meshkit_chaos.run_journal.stored_run_reader import read_record
-from meshkit_chaos.scenario.scenario_test_loader import load_tests
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.report.charts import svg
+from meshkit_chaos.report.charts.axes import TimeAxis
+from meshkit_chaos.report.charts.run import draw_run_charts
+from meshkit_chaos.report.data import PointLike, build_run_report
+from meshkit_chaos.run.scenario_tests.runner import simulate_scenario
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.scenario.testing.loading import load_tests
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record, fault_windows
+from meshkit_chaos.verdict.model import Verdict
 
 S: Final = 10**9
 _WIDTH: Final = 900
@@ -172,33 +172,29 @@ def _head(picture: Picture, axis: TimeAxis, points: Sequence[PointLike]) -> Mark
     """The truth as bars, and every round where it was."""
     zero = axis.zero
     bars = [(zero + round(start * S), zero + round(end * S)) for start, end in picture.bad]
-    truth = [
-        svg_elements.rect(axis.at(start), axis.at(end) - axis.at(start), y=5, height=9, class_="truth") for start, end in bars
-    ]
+    truth = [svg.rect(axis.at(start), axis.at(end) - axis.at(start), y=5, height=9, class_="truth") for start, end in bars]
     rounds = [
-        svg_elements.vertical_line(axis.at(point.end), top=_ROW + 4, bottom=_ROW + 15, class_=f"round {point.state}")
+        svg.vertical_line(axis.at(point.end), top=_ROW + 4, bottom=_ROW + 15, class_=f"round {point.state}")
         for point in points
         if axis.contains(point.end)
     ]
     last = f"real outage ends at {picture.bad[-1][1]:g} s"
-    label = svg_elements.text(last, x=axis.at(bars[-1][1]), y=14, dx=8, class_="truth-label")
+    label = svg.text(last, x=axis.at(bars[-1][1]), y=14, dx=8, class_="truth-label")
     names = [
-        svg_elements.element("text", name, x=0, y=y, dx=-8, text_anchor="end", class_="tick")
+        svg.element("text", name, x=0, y=y, dx=-8, text_anchor="end", class_="tick")
         for name, y in (("outage", 14), ("samples", _ROW + 14))
     ]
-    line = svg_elements.horizontal_line(0, 100, y=9.5, class_="rail")
+    line = svg.horizontal_line(0, 100, y=9.5, class_="rail")
     return Markup().join((line, *truth, label, *rounds, *names))
 
 
 def _caption(text: str, *, y: float) -> Markup:
-    return svg_elements.element("text", text, x=_LEFT, y=y, class_="caption")
+    return svg.element("text", text, x=_LEFT, y=y, class_="caption")
 
 
 def _placed(inside: Markup, *, y: float, height: float) -> Markup:
     """Percent of what is inside are percent of the room between the margins."""
-    return svg_elements.element(
-        "svg", inside, x=_LEFT, y=y, width=_WIDTH - _LEFT - _RIGHT, height=height, style="overflow: visible"
-    )
+    return svg.element("svg", inside, x=_LEFT, y=y, width=_WIDTH - _LEFT - _RIGHT, height=height, style="overflow: visible")
 
 
 def _height(drawing: Markup) -> float:
@@ -206,22 +202,22 @@ def _height(drawing: Markup) -> float:
 
 
 def _document(picture: Picture, parts: list[Markup], *, height: float) -> str:
-    pattern = svg_elements.element(
+    pattern = svg.element(
         "pattern",
-        svg_elements.element("rect", width=2, height=6, class_="hatching"),
+        svg.element("rect", width=2, height=6, class_="hatching"),
         id="hatch",
         width=6,
         height=6,
         patternUnits="userSpaceOnUse",
         patternTransform="rotate(45)",
     )
-    whole = svg_elements.element(
+    whole = svg.element(
         "svg",
-        svg_elements.element("title", picture.title),
-        svg_elements.element("desc", picture.about),
-        svg_elements.element("style", _style()),
-        svg_elements.element("defs", pattern),
-        svg_elements.element("rect", width="100%", height="100%", rx=8, class_="sheet"),
+        svg.element("title", picture.title),
+        svg.element("desc", picture.about),
+        svg.element("style", _style()),
+        svg.element("defs", pattern),
+        svg.element("rect", width="100%", height="100%", rx=8, class_="sheet"),
         *parts,
         xmlns="http://www.w3.org/2000/svg",
         viewBox=f"0 0 {_WIDTH} {height:g}",

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from meshkit_chaos.clock import Clock
-from meshkit_chaos.promql.series_and_storage_types import make_labels
-from meshkit_chaos.run_journal.in_memory_sample_store import Sample
-from meshkit_chaos.run_journal.sample_rows import (
+from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.slo.promql.storage import make_labels
+from meshkit_chaos.verdict.journal.sample_store import Sample
+from meshkit_chaos.verdict.journal.samples import (
     CPU_SECONDS,
     DISK_BYTES,
     MEMBER_WAIT_SECONDS,

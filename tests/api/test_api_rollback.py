@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos import api
-from meshkit_chaos.environments.persistent_registry import list_environment_ids
+from meshkit_chaos.environments.registry import list_environment_ids
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 

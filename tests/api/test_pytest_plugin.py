@@ -7,7 +7,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from meshkit_chaos.environments.persistent_registry import list_environment_ids
+from meshkit_chaos.environments.registry import list_environment_ids
 
 
 def run_pytest(source):

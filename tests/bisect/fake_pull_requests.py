@@ -6,7 +6,7 @@ import json
 from dataclasses import dataclass, field
 from typing import Any
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
 
 TOKEN = "a-token-for-comments"
 

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from math import exp
 from statistics import NormalDist
 
-from meshkit_chaos.bisect.commit_run_results import CommitTrial, InjectionPoint, ObjectiveResult
-from meshkit_chaos.bisect.paired_build_statistics import BuildDifference, default_pair_count, find_differences
-from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchSettings, SearchState
-from meshkit_chaos.commit_builds.commit_range import Commit, CommitRange
+from meshkit_chaos.bisect.algorithm import CulpritSearch, SearchSettings, SearchState
+from meshkit_chaos.bisect.compare_statistics import BuildDifference, default_pair_count, find_differences
+from meshkit_chaos.bisect.trials import CommitTrial, InjectionPoint, ObjectiveResult
+from meshkit_chaos.run.builds.commit_range import Commit, CommitRange
 from meshkit_chaos.slo import Duration
 
 SECOND = 10**9

@@ -8,10 +8,10 @@ import pytest
 from made_up_histories import SECOND, make_objective_result, make_trial, simulate_comparison
 from msgspec import structs
 
-from meshkit_chaos.bisect.build_comparison_text import summarize_differences
-from meshkit_chaos.bisect.commit_run_results import ObjectiveResult, explain_indirect_failure, extract_objective_results
-from meshkit_chaos.bisect.paired_build_statistics import FALSE_POSITIVE_RATE, BuildDifference, find_differences
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Verdict
+from meshkit_chaos.bisect.compare_report import summarize_differences
+from meshkit_chaos.bisect.compare_statistics import FALSE_POSITIVE_RATE, BuildDifference, find_differences
+from meshkit_chaos.bisect.trials import ObjectiveResult, explain_indirect_failure, extract_objective_results
+from meshkit_chaos.verdict.model import Finding, Measurement, Verdict
 from thoroughness import examples
 
 Runs = list[ObjectiveResult | None]

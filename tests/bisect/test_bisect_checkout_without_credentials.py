@@ -9,8 +9,8 @@ import pytest
 from git_http_server import serve_git
 from made_up_repository import MadeUpRepository
 
-from meshkit_chaos.commit_builds.git_repository import LFS_VARIABLE, SourceRepository
-from meshkit_chaos.errors import CannotRun, UsageError
+from meshkit_chaos.base.errors import CannotRun, UsageError
+from meshkit_chaos.run.builds.repository import LFS_VARIABLE, SourceRepository
 
 needs_lfs = pytest.mark.skipif(not shutil.which("git-lfs"), reason="no git-lfs: Debian package git-lfs")
 

@@ -14,13 +14,13 @@ from made_up_histories import make_objective_result, make_trial
 from made_up_repository import MadeUpRepository, election_timeout_header
 from msgspec import structs
 
-from meshkit_chaos.bisect.affected_scenarios import parse_module_table
+from meshkit_chaos.bisect.commit_runner import CommitOptions, open_commit_runner
 from meshkit_chaos.bisect.search_loop import TrialStore
-from meshkit_chaos.bisect.single_commit_runner import CommitOptions, open_commit_runner
 from meshkit_chaos.cli.app import cli, run
-from meshkit_chaos.commit_builds.git_repository import SourceRepository
-from meshkit_chaos.commit_builds.worktrees import open_worktrees
-from meshkit_chaos.history.storage_url_opener import open_remote_store
+from meshkit_chaos.history.opening import open_remote_store
+from meshkit_chaos.run.builds.repository import SourceRepository
+from meshkit_chaos.run.builds.worktrees import open_worktrees
+from meshkit_chaos.scenario.affected import parse_module_table
 
 Capture = pytest.CaptureFixture[str]
 OPTIONS = CommitOptions(

@@ -10,12 +10,12 @@ import pytest
 from made_up_histories import make_commit_range, make_objective_result, run_search
 from made_up_repository import MadeUpRepository, election_timeout_header
 
-from meshkit_chaos.bisect.commit_run_results import ObjectiveResult
+from meshkit_chaos.bisect.commit_runner import CommitOptions, open_commit_runner
 from meshkit_chaos.bisect.search_report import collect_search_notes, describe_outcome, summarize_runs
-from meshkit_chaos.bisect.single_commit_runner import CommitOptions, open_commit_runner
+from meshkit_chaos.bisect.trials import ObjectiveResult
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.commit_builds.commit_range import CommitRange
-from meshkit_chaos.history.storage_url_opener import open_history
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.run.builds.commit_range import CommitRange
 
 Capture = pytest.CaptureFixture[str]
 OPTIONS = CommitOptions(

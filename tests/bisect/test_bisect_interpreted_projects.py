@@ -12,7 +12,7 @@ import pytest
 import yaml
 from made_up_repository import MadeUpRepository
 
-from meshkit_chaos.bisect.single_commit_runner import CommitOptions, open_commit_runner
+from meshkit_chaos.bisect.commit_runner import CommitOptions, open_commit_runner
 from meshkit_chaos.cli.app import run
 
 pytestmark = pytest.mark.slow

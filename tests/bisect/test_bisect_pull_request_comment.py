@@ -9,12 +9,12 @@ import pytest
 from fake_pull_requests import TOKEN, FakePullRequests
 from threaded_server import serve_in_thread
 
-from meshkit_chaos.bisect.paired_build_statistics import BuildDifference
-from meshkit_chaos.bisect.pull_request_comment import MARKER
-from meshkit_chaos.bisect.result_json_types import CompareResult
+from meshkit_chaos.bisect.comments import MARKER
+from meshkit_chaos.bisect.compare_statistics import BuildDifference
+from meshkit_chaos.bisect.results import CompareResult
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.commit_builds.commit_range import Commit
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.run.builds.commit_range import Commit
+from meshkit_chaos.slo.json_codec import encode
 
 
 @pytest.fixture

@@ -11,12 +11,12 @@ from life_model import MESH, SLOW
 from msgspec import structs
 from real_repository import commit_and_push, imported_run, start_repository, write_scenarios
 
-from meshkit_chaos.bisect.commit_run_results import InjectionPoint
-from meshkit_chaos.bisect.inputs_from_history import RecordedFailure, find_recorded_failures
-from meshkit_chaos.bisect.search_orchestration import find_failed_night
-from meshkit_chaos.bisect.single_commit_runner import CommitOptions
-from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.bisect.commit_runner import CommitOptions
+from meshkit_chaos.bisect.recorded_failures import RecordedFailure, find_recorded_failures
+from meshkit_chaos.bisect.search import find_failed_night
+from meshkit_chaos.bisect.trials import InjectionPoint
 from meshkit_chaos.history.in_memory import MemoryHistory
+from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario, RunContext
 
 VERDICTS = {".": "pass", "x": "fail", "?": "invalid"}
 

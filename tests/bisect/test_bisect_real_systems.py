@@ -21,7 +21,7 @@ from made_up_repository import MadeUpRepository, election_timeout_header, retry_
 
 import meshkit_chaos
 from command_stopping import stop_command
-from meshkit_chaos.environments.process_lookup_by_marker import read_argv
+from meshkit_chaos.environments.commands.processes import read_argv
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 PACKS = Path(meshkit_chaos.__file__).with_name("packs")

@@ -20,10 +20,10 @@ from made_up_histories import (
     run_search,
 )
 
-from meshkit_chaos.bisect.commit_run_results import InjectionPoint, with_limit
-from meshkit_chaos.bisect.search_algorithm import MAX_REPRODUCE_RUNS, CulpritSearch, SearchState, Suspects
+from meshkit_chaos.bisect.algorithm import MAX_REPRODUCE_RUNS, CulpritSearch, SearchState, Suspects
 from meshkit_chaos.bisect.search_report import collect_search_notes, describe_outcome
-from meshkit_chaos.commit_builds.commit_range import iter_positions
+from meshkit_chaos.bisect.trials import InjectionPoint, with_limit
+from meshkit_chaos.run.builds.commit_range import iter_positions
 
 
 def simulate_times(seconds: Callable[[int], float]) -> SimulatedRun:

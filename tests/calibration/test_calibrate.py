@@ -10,15 +10,15 @@ from in_process_cli import CommandOutcome, command, write_scenario_files
 from msgspec import structs
 from virtual_runs import INDICATORS, Staged, parse_test_environment, parse_test_scenarios, scenario_file_text
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.indicator_calibration.indicator_reactions import evaluate_reaction
-from meshkit_chaos.indicator_calibration.outage_scenarios import default_hold
-from meshkit_chaos.indicator_calibration.runner import Calibration, calibrate
-from meshkit_chaos.indicator_calibration.text_report import CalibrationResult
+from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.plan import capabilities_of
-from meshkit_chaos.run_journal.completed_run_data import fault_windows
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.run.calibration.outages import default_hold
+from meshkit_chaos.run.calibration.reactions import evaluate_reaction
+from meshkit_chaos.run.calibration.results import CalibrationResult
+from meshkit_chaos.run.calibration.runner import Calibration, calibrate
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import fault_windows
 
 ADDRESS = "${member.host}:${member.port.client}"
 TCP_PROBE = f'{{probe: {{tcp: {{address: "{ADDRESS}"}}}}}}'

@@ -12,18 +12,18 @@ from in_process_cli import command
 from not_a_pass_checks import check_not_a_pass
 from virtual_runs import Staged, finish_invocation, invoke, parse_test_scenarios, scenario_file_text, scenario_text
 
-from meshkit_chaos.campaign.invocation_event_log import (
+from meshkit_chaos.base.errors import CannotRun, EnvironmentDirty, JournalDamaged, JournalUnwritable, UsageError
+from meshkit_chaos.plan import Plan
+from meshkit_chaos.run.targets.per_run import ScheduledRun
+from meshkit_chaos.scenario.selection import select_scenarios
+from meshkit_chaos.verdict.invocation_log import (
     LOG,
     InvocationEnded,
     InvocationStarted,
     RunAnnounced,
     read_invocation_log,
 )
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.campaign.scenario_selection import select_scenarios
-from meshkit_chaos.errors import CannotRun, EnvironmentDirty, JournalDamaged, JournalUnwritable, UsageError
-from meshkit_chaos.execution.environment_per_run import ScheduledRun
-from meshkit_chaos.plan import Plan
+from meshkit_chaos.verdict.results import read_results
 
 SECOND_SCENARIO = scenario_text(more="tags: [slow]").replace("id: leader-killed", "id: leader-killed-again")
 TWO = scenario_file_text(scenario_text(more="tags: [smoke]"), SECOND_SCENARIO)

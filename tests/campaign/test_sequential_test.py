@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.failure_rate_statistics import (
+from meshkit_chaos.verdict.failure_rate import (
     SequentialTest,
     confidence_interval,
     describe_failure_rate,

@@ -8,11 +8,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.invocation_event_log import InvocationStarted, read_invocation_log
+from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.run_request import Shard
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.run.request import Shard
+from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.verdict.invocation_log import InvocationStarted, read_invocation_log
 
 ROOT = Path(__file__).resolve().parents[2] / "src/meshkit_chaos"
 LOADED = load_scenarios((ROOT / "demo/chaos-scenarios.yaml").read_bytes(), path="x").value

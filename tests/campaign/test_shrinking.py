@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.failure_rate_statistics import SequentialTest
-from meshkit_chaos.campaign.scenario_reductions import removable_step_ids, walk_steps, with_single_objective
-from meshkit_chaos.campaign.scenario_shrinker import ShrinkConfig, ShrinkOutcome, Stopped, shrink
+from meshkit_chaos.run.searches.reductions import removable_step_ids, walk_steps, with_single_objective
+from meshkit_chaos.run.searches.shrink_algorithm import ShrinkConfig, ShrinkOutcome, Stopped, shrink
+from meshkit_chaos.scenario.loading import load_scenarios
 from meshkit_chaos.scenario.model import FaultStep, Scenario
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.verdict.failure_rate import SequentialTest
 
 STEPS = """version: 1
 indicators: {one-leader: {promql: sum(mesh_is_leader), good: "== 1"}, writes: {promql: sum(mesh_writes), good: ">= 1"}}

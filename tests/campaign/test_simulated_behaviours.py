@@ -8,18 +8,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.scenario_test_runner import (
+from meshkit_chaos.run.scenario_tests.runner import (
     ScenarioTestResult,
     describe_mismatches,
     find_untested_objectives,
     run_scenario_test,
 )
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 from meshkit_chaos.scenario.model import ScenarioFile
-from meshkit_chaos.scenario.scenario_test_loader import load_tests, scenarios_under_test
-from meshkit_chaos.scenario.scenario_test_model import ExpectedResult
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.scenario.testing.loading import load_tests, scenarios_under_test
+from meshkit_chaos.scenario.testing.model import ExpectedResult
+from meshkit_chaos.verdict.model import Verdict
 from thoroughness import examples, sample_cases
 
 DEMO = Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo"

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.scenario_test_runner import run_scenario_test
-from meshkit_chaos.scenario.scenario_test_loader import load_tests
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.run.scenario_tests.runner import run_scenario_test
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.scenario.testing.loading import load_tests
 
 MESH = """version: 1
 name: shards

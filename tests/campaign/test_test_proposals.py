@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.scenario_test_generator import propose_tests
-from meshkit_chaos.campaign.scenario_test_runner import find_untested_objectives, run_scenario_test
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.run.scenario_tests.proposals import propose_tests
+from meshkit_chaos.run.scenario_tests.runner import find_untested_objectives, run_scenario_test
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.scenario_test_loader import load_tests
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.scenario.testing.loading import load_tests
 from thoroughness import sample_cases
 
 DEMO = Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo"

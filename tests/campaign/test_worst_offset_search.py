@@ -11,14 +11,14 @@ from in_process_cli import CommandOutcome, command, write_scenario_files
 from msgspec import structs
 from virtual_runs import ENVIRONMENT, SECOND, scenario_file_text, scenario_text
 
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.campaign.worst_offset_search import WorstOffsetSearch, find_worst_run
-from meshkit_chaos.history.injection_window_grouping import filter_by_window
-from meshkit_chaos.history.result_to_stored_values import to_history_values
-from meshkit_chaos.judge.repeated_run_verdicts import decide_offset_search
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Verdict, VerdictName
+from meshkit_chaos.history.importing.values import to_history_values
+from meshkit_chaos.history.views.injection_windows import filter_by_window
 from meshkit_chaos.plan import seeded_injection_offset
+from meshkit_chaos.run.searches.worst_algorithm import WorstOffsetSearch, find_worst_run
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.model import Finding, Measurement, Verdict, VerdictName
+from meshkit_chaos.verdict.repeats.scenario import decide_offset_search
+from meshkit_chaos.verdict.results import read_results
 from thoroughness import examples
 
 WINDOW = Duration(10 * SECOND)

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from act_runner import git
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.verdict.results import read_results
 
 
 class TeamRepository:

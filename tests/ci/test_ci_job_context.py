@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.ci_run_url import ci_run_url
-from meshkit_chaos.ci.job_context import detect_job
-from meshkit_chaos.errors import UsageError
+from meshkit_chaos.base.ci_run_url import ci_run_url
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.ci.jobs.context import detect_job
 
 SHA = "4f" * 20
 GITHUB = f"GITHUB_ACTIONS=true GITHUB_SHA={SHA} GITHUB_SERVER_URL=https://ci.test GITHUB_REPOSITORY=a/b GITHUB_RUN_ID=7"

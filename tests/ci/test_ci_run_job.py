@@ -13,12 +13,12 @@ from msgspec import structs
 from team_repository import job_results
 from test_publish_leaked_secrets import find_files_with_secret, plant_leaked_secret
 
-from meshkit_chaos.campaign.invocation_event_log import read_invocation_log
-from meshkit_chaos.ci.job_variables import secret_files
+from meshkit_chaos.ci.jobs.variables import secret_files
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
-from meshkit_chaos.project.settings import Cluster
+from meshkit_chaos.scenario.project.settings import Cluster
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.invocation_log import read_invocation_log
 
 NATIVE = """\
 kind: process

@@ -20,8 +20,8 @@ from fake_slack import FakeSlack
 from threaded_server import serve_in_thread
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.run.rollback_after_crash import read_events
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run.rollback.after_crash import read_events
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = pytest.mark.slow
 

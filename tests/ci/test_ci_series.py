@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from team_repository import job_results
 
-from meshkit_chaos.ci import run_job
-from meshkit_chaos.ci.series import SERIES
+from meshkit_chaos.ci.jobs import run as run_job
+from meshkit_chaos.ci.jobs.series import SERIES
 
 FIX = ("simulated-mesh.yaml", "election: 5600ms", "election: 1400ms")
 

@@ -18,10 +18,10 @@ from fake_slack import FakeSlack
 from git_http_server import serve_git
 from threaded_server import serve_in_thread
 
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.ci.job_variables import git_variables
+from meshkit_chaos.base.files import scratch_directory
+from meshkit_chaos.ci.jobs.variables import git_variables
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.scratch import scratch_directory
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = pytest.mark.slow
 OVERRIDE = (

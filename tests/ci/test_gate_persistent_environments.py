@@ -10,7 +10,7 @@ from gate_commands import record
 from source_directory_project import ENVIRONMENT, MAIN, RUN, SCENARIOS, write_project
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.registry import environment_folder
 
 pytestmark = pytest.mark.slow
 LAYOUTS = ["binaries", "no binaries", "upgrade"]

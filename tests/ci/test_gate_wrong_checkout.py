@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from gate_commands import NIGHT, follow, record
 
+from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.native_builds import pin_built_binaries
-from meshkit_chaos.input_files import load_environment_file
+from meshkit_chaos.run.builds.native import pin_built_binaries
+from meshkit_chaos.scenario.input_files import load_environment_file
 
 pytestmark = pytest.mark.slow
 ENVIRONMENT = """\

@@ -12,9 +12,9 @@ from bucket_server import BUCKET, run_s3_server, s3_variables
 from fake_slack import FakeSlack
 from threaded_server import serve_in_thread
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.history.s3_store import BucketStore
+from meshkit_chaos.history.stores.s3 import BucketStore
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = pytest.mark.slow
 DAMAGES = ("truncate", "delete", "duplicate")

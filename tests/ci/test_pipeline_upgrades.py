@@ -12,7 +12,7 @@ import pytest
 from act_runner import ROOT
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.project.lookup import current_project
+from meshkit_chaos.scenario.project.lookup import current_project
 
 NIGHTLY = Path(".github/workflows/chaos-nightly.yml")
 INIT = ("pipelines", "init", "github")

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.gate.policy_and_override_reading import read_policy
-from meshkit_chaos.history.project_identity_and_namespaces import detect_project
-from meshkit_chaos.project.file_editor import set_keys
-from meshkit_chaos.project.lookup import current_project
+from meshkit_chaos.gate.reading import read_policy
+from meshkit_chaos.history.projects.identity import detect_project
+from meshkit_chaos.scenario.project.editor import set_keys
+from meshkit_chaos.scenario.project.lookup import current_project
 
 
 def test_commands_use_the_projects_files_from_a_subdirectory(team, monkeypatch):

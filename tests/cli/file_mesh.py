@@ -7,16 +7,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshkit_chaos.clock import SystemClock, boot_id, ulid
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.environments.state_directory import OpenRun, save_open_run
-from meshkit_chaos.execution.persistent_environment_runs import attach_environment
+from meshkit_chaos.base.clock import SystemClock, boot_id, ulid
+from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.state import OpenRun, save_open_run
 from meshkit_chaos.faults import CATALOGUE, Aim, Kill, LeverCall, MemberState, Start
-from meshkit_chaos.input_files import load_scenarios_and_environment
 from meshkit_chaos.plan import capabilities_of, make_plan
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import Journal
+from meshkit_chaos.run.targets.persistent import attach_environment
+from meshkit_chaos.scenario.input_files import load_scenarios_and_environment
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import Journal
 
 MEMBERS = ("a", "b", "c")
 ENVIRONMENT = """version: 1

@@ -13,7 +13,7 @@ import pytest
 from in_process_cli import command, write_scenario_files
 from virtual_runs import SCENARIO, scenario_file_text, scenario_text
 
-from meshkit_chaos.cli.ci_log_command_escaping import (
+from meshkit_chaos.cli.escaping import (
     escape_ci_commands,
     escape_ci_commands_in_json,
     print_ci_commands,
@@ -107,7 +107,7 @@ def test_intended_command_is_kept_but_nested_one_is_escaped(capfd: pytest.Captur
 
 def test_ascii_encoding_does_not_bypass_sanitizer() -> None:
     """If the environment requests ASCII, the output is still UTF-8 and is still escaped."""
-    script = "import click, sys\nfrom meshkit_chaos.cli.ci_log_command_escaping import sanitized_output\n"
+    script = "import click, sys\nfrom meshkit_chaos.cli.escaping import sanitized_output\n"
     script += "with sanitized_output(): click.echo('::error::\u2713')"
     done = subprocess.run(
         [sys.executable, "-c", script], env={"PYTHONIOENCODING": "ascii"}, capture_output=True, timeout=300, check=True

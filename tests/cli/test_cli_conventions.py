@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from in_process_cli import command
 
+from meshkit_chaos.base.logs import add_redactor, clear_redactors, logger
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.logs import add_redactor, clear_redactors, logger
 
 
 @pytest.fixture(autouse=True)

@@ -11,8 +11,8 @@ import pytest
 from file_mesh import MEMBERS, FileMesh
 from in_process_cli import command
 
-from meshkit_chaos.run_journal.events import WatchdogStarted
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.verdict.journal.events import WatchdogStarted
+from meshkit_chaos.verdict.journal.reader import read_record
 
 REPORT_FILES = ("verdict.json", "summary.md", "report.html", "junit.xml")
 

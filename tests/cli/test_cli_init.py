@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from in_process_cli import command
 
-from meshkit_chaos.cli import init
+from meshkit_chaos.cli.start import init
 
 FILES = [
     "README.md",

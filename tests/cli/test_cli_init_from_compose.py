@@ -11,8 +11,8 @@ import pytest
 from in_process_cli import command
 
 from meshkit_chaos.environments.kinds.compose.driver import _dry_run_state
-from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
-from meshkit_chaos.input_files import load_environment_file, load_scenarios_alone
+from meshkit_chaos.environments.kinds.compose.project.runner import ComposeProject
+from meshkit_chaos.scenario.input_files import load_environment_file, load_scenarios_alone
 
 pytestmark = pytest.mark.skipif(not shutil.which("docker-compose"), reason="needs docker-compose 2 or later")
 WORD = "correct-horse"

@@ -13,10 +13,10 @@ from in_process_cli import command
 from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Snapshot, default_namespace, parse_reference
 from meshkit_chaos.authoring.from_kubernetes.generator import first_command, generate_files
-from meshkit_chaos.authoring.scenario_pack_lookup import find_pack
+from meshkit_chaos.authoring.packs import find_pack
+from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import load_context
-from meshkit_chaos.errors import UsageError
-from meshkit_chaos.input_files import SCENARIOS
+from meshkit_chaos.scenario.input_files import SCENARIOS
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 WEB = {"name": "app", "image": "shop:1", "ports": [{"name": "http", "containerPort": 8080}]}

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from in_process_cli import command
 
-from meshkit_chaos.environments.external_tool_runner import output_tail
-from meshkit_chaos.environments.template_substitution import render
-from meshkit_chaos.text_files import single_value
+from meshkit_chaos.base.encodings import single_value
+from meshkit_chaos.environments.commands.tools import output_tail
+from meshkit_chaos.environments.templates import render
 
 SCENARIOS = Path("chaos-scenarios.yaml")
 ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"]

@@ -10,7 +10,7 @@ import pytest
 from in_process_cli import command
 
 _PRINT_MODULES_SCRIPT = "import sys; from meshkit_chaos.cli.app import run; assert run(sys.argv[1:]) == 0; print(*sys.modules)"
-_RUN_ONLY_MODULES = {"httpx2", "jinja2", "meshkit_chaos.judge.run_evaluation"}
+_RUN_ONLY_MODULES = {"httpx2", "jinja2", "meshkit_chaos.verdict.evaluation"}
 
 
 @pytest.fixture(autouse=True)

@@ -11,10 +11,10 @@ import pytest
 from in_process_cli import command, write_scenario_files
 from virtual_runs import ENVIRONMENT, INDICATORS, scenario_file_text
 
-from meshkit_chaos.authoring import metrics_loader_for_lint
-from meshkit_chaos.execution.persistent_environment_runs import attach_environment
-from meshkit_chaos.metric_collection.metrics_page_fetcher import ScrapeFailure
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
+from meshkit_chaos.authoring import exported_metrics
+from meshkit_chaos.environments.sampling.scrape.fetcher import ScrapeFailure
+from meshkit_chaos.run.targets.persistent import attach_environment
+from meshkit_chaos.scenario.loading import load_environment
 from meshkit_chaos.slo import Duration
 
 METRICS_PAGE = 'etcd_server_is_leader 1\nmesh_shards{state="ok",zone="a"} 3\nmesh_shards{state="lost",zone="a"} 0\n'
@@ -123,12 +123,12 @@ def test_unusable_metrics_page_exits_with_4(tmp_path: Path, file: Path, more: tu
 @pytest.mark.parametrize(("failures", "instrument", "code"), [(1, True, 0), (2, True, 0), (3, True, 4), (1, False, 4)])
 def test_a_request_is_retried_only_if_lint_itself_was_stalled(file, address, monkeypatch, failures, instrument, code):
     """Lint retries twice if the failure was on its own side, and not at all otherwise."""
-    failed, real = [ScrapeFailure("too slow", instrument=instrument)] * failures, metrics_loader_for_lint.fetch_page
+    failed, real = [ScrapeFailure("too slow", instrument=instrument)] * failures, exported_metrics.fetch_page
 
     async def fetch(*arguments, **options):
         return failed.pop() if failed else await real(*arguments, **options)
 
-    monkeypatch.setattr(metrics_loader_for_lint, "fetch_page", fetch)
+    monkeypatch.setattr(exported_metrics, "fetch_page", fetch)
     assert command("lint", file, "--live", f"{address}/metrics").code == code
 
 

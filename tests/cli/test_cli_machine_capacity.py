@@ -8,7 +8,7 @@ import pytest
 from in_process_cli import command, write_scenario_files
 from listening_lab import LISTENERS, kill_one_scenario
 
-from meshkit_chaos.metric_collection.host_member_capacity_estimate import detect_capacity
+from meshkit_chaos.environments.sampling.capacity import detect_capacity
 
 
 @pytest.mark.parametrize("more", [False, True])

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from in_process_cli import command, write_scenario_files
 
-from meshkit_chaos.cli.os_error_messages import convert_os_error
+from meshkit_chaos.cli.os_errors import convert_os_error
 
 
 def make_os_error(number: int, place: str | None = None) -> OSError:

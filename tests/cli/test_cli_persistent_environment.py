@@ -19,9 +19,10 @@ import pytest
 from in_process_cli import CommandOutcome, command, write_scenario_files
 from listening_lab import LISTENERS, kill_one_scenario
 
-from meshkit_chaos.environments import process_lookup_by_marker
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.environments.state_directory import (
+from meshkit_chaos.base.errors import EnvironmentBusy
+from meshkit_chaos.environments.commands import processes
+from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.state import (
     OPEN_RUN,
     STATE,
     OpenRun,
@@ -34,9 +35,8 @@ from meshkit_chaos.environments.state_directory import (
     save_quarantine,
     take_lease,
 )
-from meshkit_chaos.errors import EnvironmentBusy
-from meshkit_chaos.run.rollback_after_crash import read_events, touched_nothing
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run.rollback.after_crash import read_events, touched_nothing
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]  # starts real processes that outlive their runs
 
@@ -54,7 +54,7 @@ def docs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     marker = read_process_marker(environment_folder(LAB))
     yield file
     command("env", "down", LAB)
-    assert process_lookup_by_marker.kill_all(marker, within_s=2) == ()
+    assert processes.kill_all(marker, within_s=2) == ()
 
 
 def read_process_marker(folder: Path) -> str:
@@ -64,7 +64,7 @@ def read_process_marker(folder: Path) -> str:
 
 
 def find_member_pids() -> set[int]:
-    return {process.pid for process in process_lookup_by_marker.find_marked(read_process_marker(environment_folder(LAB)))}
+    return {process.pid for process in processes.find_marked(read_process_marker(environment_folder(LAB)))}
 
 
 def run_on_lab(docs: Path, name: str, *more: object) -> CommandOutcome:
@@ -144,9 +144,9 @@ def test_recover_undoes_what_a_crashed_run_left(docs: Path) -> None:
     cut = next(number for number, line in enumerate(lines) if b'"fault.injected"' in line)
     (folder / "journal.jsonl").write_bytes(b"".join(lines[: cut + 1]) + b'{"seq":')
     (environment_folder(LAB) / OPEN_RUN).write_text(str(folder), encoding="utf-8")
-    for process in process_lookup_by_marker.find_marked(read_process_marker(environment_folder(LAB))):
+    for process in processes.find_marked(read_process_marker(environment_folder(LAB))):
         if process.member == "node-2":
-            process_lookup_by_marker.signal_process(process, 9)
+            processes.signal_process(process, 9)
     assert run_on_lab(docs, "next").code == 3
     undone = command("recover", LAB, "--format", "json")
     assert undone.code == 0, undone
@@ -178,7 +178,7 @@ def test_watchdog_starts_although_runner_already_died(tmp_path: Path) -> None:
     """A watchdog whose readiness pipe is closed still checks for something to roll back, and prints nothing."""
     reads, writes = os.pipe()
     os.close(reads)
-    words = [sys.executable, "-m", "meshkit_chaos.run.watchdog_main", str(tmp_path), str(2**22), "1", "--"]
+    words = [sys.executable, "-m", "meshkit_chaos.run.rollback.watchdog", str(tmp_path), str(2**22), "1", "--"]
     with os.fdopen(writes, "wb") as out:
         done = subprocess.run(words, stdin=subprocess.DEVNULL, stdout=out, stderr=subprocess.PIPE, text=True, check=False)
     assert (done.returncode, done.stderr) == (3, ""), "nothing was begun there"
@@ -192,9 +192,9 @@ def test_recover_says_what_is_still_wrong(docs: Path) -> None:
     cut = next(number for number, line in enumerate(lines) if b'"revert.done"' in line)
     (folder / "journal.jsonl").write_bytes(b"".join(lines[: cut + 1]))
     (environment_folder(LAB) / OPEN_RUN).write_text(str(folder), encoding="utf-8")
-    for process in process_lookup_by_marker.find_marked(read_process_marker(environment_folder(LAB))):
+    for process in processes.find_marked(read_process_marker(environment_folder(LAB))):
         if process.member == "node-3":
-            process_lookup_by_marker.signal_process(process, 9)
+            processes.signal_process(process, 9)
     with occupy_member_port("node-3"):
         undone = command("recover", LAB)
     assert (undone.code, "node-3 is down" in undone.out) == (3, True), undone
@@ -229,9 +229,9 @@ def simulate_crashed_run(docs: Path) -> Path:
     started = read_events(folder).started
     assert started is not None
     save_open_run(environment_folder(LAB), OpenRun(run=str(folder), id=started.run))
-    for process in process_lookup_by_marker.find_marked(read_process_marker(environment_folder(LAB))):
+    for process in processes.find_marked(read_process_marker(environment_folder(LAB))):
         if process.member == "node-2":
-            process_lookup_by_marker.signal_process(process, 9)
+            processes.signal_process(process, 9)
     return docs.parent / "crashed"
 
 
@@ -298,7 +298,7 @@ def test_down_leaves_nothing(docs: Path) -> None:
     state = load_state(environment_folder(LAB))
     assert state is not None
     assert command("env", "down", LAB).code == 0
-    assert process_lookup_by_marker.find_marked(state.marker) == ()
+    assert processes.find_marked(state.marker) == ()
     assert not Path(state.data).exists()
     assert not environment_folder(LAB).exists()
     assert command("env", "down", LAB).code == 4
@@ -328,12 +328,8 @@ def test_a_damaged_record_is_no_evidence_that_nothing_was_injected(docs: Path) -
     folder = docs.parent / "crashed" / "runs" / "one-killed" / "001"
     corrupt_journal_line(folder / "journal.jsonl", "fingerprint.taken")
     (environment_folder(LAB) / OPEN_RUN).write_text(str(folder), encoding="utf-8")
-    (lost,) = (
-        one
-        for one in process_lookup_by_marker.find_marked(read_process_marker(environment_folder(LAB)))
-        if one.member == "node-2"
-    )
-    process_lookup_by_marker.signal_process(lost, 9)
+    (lost,) = (one for one in processes.find_marked(read_process_marker(environment_folder(LAB))) if one.member == "node-2")
+    processes.signal_process(lost, 9)
     for _ in range(2):
         ended = command("recover", LAB)
         assert ended.code == 3, ended

@@ -8,7 +8,7 @@ import pytest
 from file_mesh import FileMesh
 from in_process_cli import CommandOutcome, command
 
-from meshkit_chaos.execution.environment_lease_holder import hold_lease
+from meshkit_chaos.run.targets.lease import hold_lease
 from meshkit_chaos.slo import Duration
 
 ALL_MEMBERS = ["a", "b", "c"]

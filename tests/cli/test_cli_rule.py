@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from in_process_cli import command
 
-from meshkit_chaos.yaml_loading.lint_rule_catalogue import RULES
+from meshkit_chaos.scenario.yaml.rules import RULES
 
 
 @pytest.mark.parametrize("name", RULES)

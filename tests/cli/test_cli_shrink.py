@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.campaign.shrink_attempt_runner import TRIES, read_shrink_log
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.execution.scenario_test_runner import find_ram_disk
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.run.scenario_tests.files import find_ram_disk
+from meshkit_chaos.run.searches.shrink_attempts import TRIES, read_shrink_log
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.verdict.results import read_results
 
 MESH = """version: 1
 name: planted

@@ -10,15 +10,15 @@ from file_mesh import ENVIRONMENT, SCENARIOS
 from in_process_cli import command, write_scenario_files
 from listening_lab import LISTENERS, kill_one_scenario
 
-from meshkit_chaos.clock import boot_id
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.environments.state_directory import OPEN_RUN, EnvironmentState, save_state, take_lease
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.run_command_orchestration import choose_results_directory
-from meshkit_chaos.network.namespace_control_client import require_network_support
-from meshkit_chaos.scenario.environment_file_model import NetworkSettings
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
+from meshkit_chaos.base.clock import boot_id
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
+from meshkit_chaos.environments.network.isolated.client import require_network_support
+from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.state import OPEN_RUN, EnvironmentState, save_state, take_lease
+from meshkit_chaos.run.execute import choose_results_directory
+from meshkit_chaos.scenario.environment.model import NetworkSettings
+from meshkit_chaos.scenario.loading import load_environment
 
 LAB = "listeners"
 

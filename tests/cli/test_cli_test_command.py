@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from in_process_cli import command
 
-from meshkit_chaos.environments.kinds.simulated.scenario_test_environment import ScriptedEnvironment
+from meshkit_chaos.environments.kinds.simulated.scripted import ScriptedEnvironment
 
 TESTS = """version: 1
 scenarios: chaos-scenarios.yaml

@@ -11,9 +11,9 @@ import pytest
 from file_mesh import FileMesh
 from in_process_cli import command
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.run.rollback_after_crash import read_events
-from meshkit_chaos.run.watchdog_rollback import WatchdogRollback
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.run.rollback.after_crash import read_events
+from meshkit_chaos.run.rollback.unattended import WatchdogRollback
 
 
 def test_env_status_shows_watchdog_retries(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

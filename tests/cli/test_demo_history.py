@@ -13,12 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.cli.app import run
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_source_assembly import build_sources
-from meshkit_chaos.dashboard.shared.page_url_paths import run_page
-from meshkit_chaos.demo_history.notifications import WebhookReceivers
-from meshkit_chaos.demo_history.simulated_nights import (
+from meshkit_chaos.authoring.demo_history.notifications import WebhookReceivers
+from meshkit_chaos.authoring.demo_history.simulated_nights import (
     NIGHT_COUNT,
     OVERRIDE_NIGHT,
     RELEASE_NIGHTS,
@@ -26,12 +22,16 @@ from meshkit_chaos.demo_history.simulated_nights import (
     fake_commit_hash,
     list_nights,
 )
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.gate.audit_log import GateLog, verify_log
-from meshkit_chaos.history.data_model import PastRun, PastScenario, ResultQuery
-from meshkit_chaos.history.rerun_command_line import format_run_command
-from meshkit_chaos.history.storage_url_opener import open_history
-from meshkit_chaos.notify.outbox import Outbox
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.cli.app import run
+from meshkit_chaos.dashboard.live_sources import build_sources
+from meshkit_chaos.dashboard.urls import run_page
+from meshkit_chaos.gate.log.audit import GateLog, verify_log
+from meshkit_chaos.history.model import PastRun, PastScenario, ResultQuery
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.views.rerun_command import format_run_command
+from meshkit_chaos.notify.outbox.table import Outbox
 from meshkit_chaos.slo import Duration
 
 NEWEST_NIGHT_COUNT = NIGHT_COUNT - OVERRIDE_NIGHT
@@ -188,6 +188,6 @@ def test_failure_to_listen_on_loopback_is_reported(monkeypatch: pytest.MonkeyPat
     def deny(*_: object, **__: object) -> None:
         raise PermissionError(1, "not permitted")
 
-    monkeypatch.setattr("meshkit_chaos.demo_history.notifications.serve_on_loopback", deny)
+    monkeypatch.setattr("meshkit_chaos.authoring.demo_history.notifications.serve_on_loopback", deny)
     with pytest.raises(CannotRun, match="cannot listen on loopback"), WebhookReceivers(ManualClock()).run_in_background():
         raise AssertionError

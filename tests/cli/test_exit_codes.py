@@ -14,11 +14,11 @@ import pytest
 from in_process_cli import CommandOutcome, command, write_scenario_files
 from virtual_runs import ENVIRONMENT, INDICATORS, Staged, invoke, scenario_file_text, scenario_text
 
+from meshkit_chaos.base.logs import add_redactor
 from meshkit_chaos.cli import app
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.environments.state_directory import Quarantine, save_quarantine, take_lease
-from meshkit_chaos.logs import add_redactor
+from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.state import Quarantine, save_quarantine, take_lease
 
 TOO_STRICT_OBJECTIVE = "[{converge: one-leader, within: 500ms}]"
 UNMEASURED_OBJECTIVE = "[{converge: typo, within: 5s}]"
@@ -330,7 +330,7 @@ def test_internal_error_exits_with_5(tmp_path: Path, monkeypatch: pytest.MonkeyP
     def broken(*_: object, **__: object) -> None:
         raise ZeroDivisionError("by design")
 
-    monkeypatch.setattr("meshkit_chaos.execution.run_command_orchestration.run_campaign", broken)
+    monkeypatch.setattr("meshkit_chaos.run.execute.run_campaign", broken)
     ended = command("run", "--file", write_passing_scenario(tmp_path), "--out", tmp_path / "results")
     assert ended.code == 5
     assert ended.err == golden
@@ -347,7 +347,7 @@ def test_traceback_contains_no_secret(tmp_path: Path, monkeypatch: pytest.Monkey
         raise ZeroDivisionError("Bearer hunter2-hunter2")
 
     monkeypatch.setenv("MESHKIT_CHAOS_TRACEBACK", "1")
-    monkeypatch.setattr("meshkit_chaos.execution.run_command_orchestration.run_campaign", broken)
+    monkeypatch.setattr("meshkit_chaos.run.execute.run_campaign", broken)
     ended = command("run", "--file", write_passing_scenario(tmp_path), "--out", tmp_path / "results")
     assert "Traceback" in ended.err
     assert "[secret TOKEN]" in ended.err
@@ -360,7 +360,7 @@ def test_ctrl_c_outside_a_run_exits_with_2(tmp_path: Path, monkeypatch: pytest.M
     def interrupted(*_: object, **__: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("meshkit_chaos.execution.run_command_orchestration.run_campaign", interrupted)
+    monkeypatch.setattr("meshkit_chaos.run.execute.run_campaign", interrupted)
     assert command("run", "--file", write_passing_scenario(tmp_path), "--out", tmp_path / "results").code == 2
 
 
@@ -472,9 +472,9 @@ def test_dirty_records_exit_with_3_despite_internal_error(tmp_path: Path, monkey
     """If `judge` or `report` hits a bug, it still exits with 3 for dirty results, and with 5 for clean ones."""
     broken, clean = make_dirty_results(tmp_path / "broken"), make_results(tmp_path / "clean")
     run_of_it = broken / "runs" / "leader-killed" / "001"
-    monkeypatch.setattr("meshkit_chaos.cli.judge_and_report.read_results", raise_internal_error)
-    monkeypatch.setattr("meshkit_chaos.execution.report_file_writer.read_results", raise_internal_error)
-    monkeypatch.setattr("meshkit_chaos.cli.judge_and_report.judge", raise_internal_error)
+    monkeypatch.setattr("meshkit_chaos.cli.results.judge_and_report.read_results", raise_internal_error)
+    monkeypatch.setattr("meshkit_chaos.report.files.read_results", raise_internal_error)
+    monkeypatch.setattr("meshkit_chaos.cli.results.judge_and_report.judge", raise_internal_error)
     assert command(again, broken).code == 3
     assert command(again, clean).code == 5
     if again == "judge":
@@ -483,7 +483,7 @@ def test_dirty_records_exit_with_3_despite_internal_error(tmp_path: Path, monkey
 
 def test_one_broken_report_does_not_prevent_others(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The verdict is printed and the other reports are written, but the command exits with code 5."""
-    monkeypatch.setattr("meshkit_chaos.execution.report_file_writer.render_html_report", raise_internal_error)
+    monkeypatch.setattr("meshkit_chaos.report.files.render_html_report", raise_internal_error)
     ended = command("run", "--file", write_passing_scenario(tmp_path), "--out", tmp_path / "results", "--format", "json")
     assert ended.code == 5
     assert ended.data["verdict"] == "pass"
@@ -495,5 +495,5 @@ def test_one_broken_report_does_not_prevent_others(tmp_path: Path, monkeypatch: 
 
 def test_demo_with_broken_report_exits_with_5(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Expected scenario results do not make up for an internal error."""
-    monkeypatch.setattr("meshkit_chaos.execution.report_file_writer.render_html_report", raise_internal_error)
+    monkeypatch.setattr("meshkit_chaos.report.files.render_html_report", raise_internal_error)
     assert command("demo", "--simulated", "--out", tmp_path / "results").code == 5

@@ -10,10 +10,10 @@ import pytest
 from file_mesh import FileMesh
 from in_process_cli import command
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.environments.state_directory import load_open_run, load_quarantine
-from meshkit_chaos.run_journal.append_only_file_io import Journal
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.state import load_open_run, load_quarantine
+from meshkit_chaos.verdict.journal.files import Journal
 
 ALL_MEMBERS = ["a", "b", "c"]
 

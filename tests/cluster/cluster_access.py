@@ -21,7 +21,7 @@ from typing import TypeVar
 
 from cluster_images import Files, image_archive
 
-from meshkit_chaos.network.namespaces import CLONE_NEWNET, OWN_NETWORK, enter_namespace
+from meshkit_chaos.environments.network.isolated.namespaces import CLONE_NEWNET, OWN_NETWORK, enter_namespace
 
 T = TypeVar("T")
 CONTROL_PLANE = "control-plane"

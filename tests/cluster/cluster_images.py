@@ -12,7 +12,7 @@ import tarfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from meshkit_chaos.environments.kinds.process.member_spec_resolution import find_binary
+from meshkit_chaos.environments.kinds.process.specs import find_binary
 
 Files = Mapping[str, Path | str]
 """Paths in an image, each with the file or directory to copy, or with the text of the file."""

@@ -14,12 +14,12 @@ from pathlib import Path
 
 from cluster_access import Namespace, eventually
 
-from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.base.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.input_files import load_environment_file, load_scenarios_for
-from meshkit_chaos.network.namespaces import CLONE_NEWNET, OWN_NETWORK, enter_namespace
+from meshkit_chaos.environments.network.isolated.namespaces import CLONE_NEWNET, OWN_NETWORK, enter_namespace
 from meshkit_chaos.plan import capabilities_of, make_plan
+from meshkit_chaos.scenario.input_files import load_environment_file, load_scenarios_for
 from meshkit_chaos.slo import Duration
 
 HELPER = "localhost/helper:1"

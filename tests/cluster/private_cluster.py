@@ -28,7 +28,7 @@ from cluster_access import CGROUPS, CONTROL_PLANE, ZONES, Cluster, eventually, k
 from cluster_images import SYSTEM_PYTHON
 from cluster_startup import CNI_PLUGINS, start_cluster
 
-from meshkit_chaos.environments.process_lookup_by_marker import pidfd_open
+from meshkit_chaos.environments.commands.processes import pidfd_open
 
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 _STORAGE_CLASS = "local"

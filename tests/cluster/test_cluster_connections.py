@@ -9,11 +9,11 @@ import pytest
 from echo_system import EchoSystem, container, service, step, workload
 
 from meshkit_chaos.environments.kinds.process.certificates.store import Validity, issue_certificate, new_authority
+from meshkit_chaos.environments.network.pool import OperationTimer
 from meshkit_chaos.faults import (
     Start,
     Stop,
 )
-from meshkit_chaos.network.http_connection_pool import OperationTimer
 from meshkit_chaos.slo import Duration, HttpCheck, TcpCheck
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]

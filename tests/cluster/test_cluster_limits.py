@@ -8,8 +8,8 @@ import pytest
 from cluster_access import eventually
 from echo_system import EchoSystem, container, step, workload
 
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
     CpuLimit,
     Impose,
@@ -18,7 +18,7 @@ from meshkit_chaos.faults import (
     Start,
     Stop,
 )
-from meshkit_chaos.faults.member_impairment_types import Figure
+from meshkit_chaos.faults.conditions import Figure
 from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]

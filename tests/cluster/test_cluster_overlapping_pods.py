@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from echo_system import URL, EchoSystem, container, step, workload
 
-from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.series import series_of
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
 

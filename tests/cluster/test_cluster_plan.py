@@ -10,17 +10,17 @@ import pytest
 from cluster_access import eventually
 from echo_system import HELPER, RESTRICTED, EchoSystem, budget, container, service, step, workload
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import build_pod_selector
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh import build_pod_selector
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NETWORK_CHAOS, POD_CHAOS, POD_NETWORKS, PODS
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import load_context
-from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import ChannelSocket
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import NETWORK_CHAOS, POD_CHAOS, POD_NETWORKS, PODS
+from meshkit_chaos.environments.kinds.kubernetes.client.streams import ChannelSocket
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import explain_not_admitted
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import as_root_with, build_network_helper
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
 from meshkit_chaos.faults import Kill
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]

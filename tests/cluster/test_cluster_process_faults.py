@@ -10,7 +10,7 @@ import pytest
 from cluster_access import eventually
 from echo_system import RESTRICTED, EchoSystem, budget, container, step, workload
 
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
     Kill,
     Pause,

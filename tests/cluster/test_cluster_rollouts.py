@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from echo_system import URL, EchoSystem, container, service, workload
 
-from meshkit_chaos.run.rollback_after_crash import read_events
+from meshkit_chaos.run.rollback.after_crash import read_events
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
 SCRIPT = "trap 'sleep 2; exit' TERM; sleep 4; echo > /tmp/index.html; httpd -p 8000 -h /tmp; sleep 9999 & wait"

@@ -10,8 +10,8 @@ import signal
 import pytest
 from echo_system import EchoSystem, container, workload
 
-from meshkit_chaos.run.rollback_after_crash import read_events
-from meshkit_chaos.run_journal.events import WatchdogStarted
+from meshkit_chaos.run.rollback.after_crash import read_events
+from meshkit_chaos.verdict.journal.events import WatchdogStarted
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
 SCRIPT = (

@@ -14,14 +14,14 @@ from dataclasses import dataclass, field
 import yaml
 from virtual_runs import plan_of
 
-from meshkit_chaos.clock import Clock
+from meshkit_chaos.base.clock import Clock
 from meshkit_chaos.environments.fingerprints import diff_fingerprints
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, Fault, ParameterValue
 from meshkit_chaos.plan import AdjustNode, HoldNode, InjectNode, Plan, RevertNode
-from meshkit_chaos.run import state_machine_messages as do
-from meshkit_chaos.run.fault_executor import FaultExecutor
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run.engine import messages as do
+from meshkit_chaos.run.engine.faults import FaultExecutor
+from meshkit_chaos.verdict.journal import events as ev
 
 MEMBER = "node-1"
 PARAMETERS: dict[str, dict[str, ParameterValue]] = {

@@ -15,18 +15,18 @@ from virtual_runs import ENVIRONMENT
 from virtual_runs import parse_test_environment as described
 
 from meshkit_chaos import conformance as kit
-from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.base.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason as lacking
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason as lacking
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.persistent_registry import environment_folder
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop
+from meshkit_chaos.environments.kinds.simulated.virtual_time import run_in_virtual_time as run_virtually
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop
-from meshkit_chaos.environments.virtual_time import run_in_virtual_time as run_virtually
-from meshkit_chaos.execution.persistent_environment_runs import attach_environment as attach
+from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, LeverCall, ParameterValue
-from meshkit_chaos.input_files import load_environment_file as load_environment_alone
+from meshkit_chaos.run.targets.persistent import attach_environment as attach
+from meshkit_chaos.scenario.input_files import load_environment_file as load_environment_alone
 from meshkit_chaos.slo import Duration
 
 PARAMETERS: dict[str, dict[str, ParameterValue]] = {

@@ -12,14 +12,14 @@ from test_conformance import ENVIRONMENT_CHECKS, FAULT_CHECKS, PARAMETERS
 from virtual_runs import parse_test_environment
 
 from meshkit_chaos import conformance as kit
-from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
+from meshkit_chaos.environments.network.isolated.client import require_network_support
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, LeverCall
-from meshkit_chaos.network.namespace_control_client import require_network_support
-from meshkit_chaos.scenario.environment_file_model import NetworkSettings
+from meshkit_chaos.scenario.environment.model import NetworkSettings
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 TRAFFIC_PROGRAM = (

@@ -18,13 +18,13 @@ from fault_matrix import (
     variants,
 )
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.commands.allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.process.driver import DRIVER
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 
 COMMON_SETTINGS = """
 ports: [client]

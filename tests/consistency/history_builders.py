@@ -2,8 +2,8 @@
 
 import json
 
-from meshkit_chaos.consistency.jepsen_format import read_history
-from meshkit_chaos.consistency.model_registry import check_history
+from meshkit_chaos.slo.consistency.jepsen_format import read_history
+from meshkit_chaos.slo.consistency.registry import check_history
 
 
 def events_of(text):

@@ -5,8 +5,8 @@ from itertools import groupby, pairwise, permutations
 
 import pytest
 
-from meshkit_chaos.consistency.model_registry import check_history
-from meshkit_chaos.consistency.operations import Operation
+from meshkit_chaos.slo.consistency.operations import Operation
+from meshkit_chaos.slo.consistency.registry import check_history
 
 
 def interleave(rng, steps):

@@ -7,9 +7,9 @@ import pytest
 from history_builders import check, correct_register_events, parse, random_register_events
 from msgspec import structs
 
-from meshkit_chaos.consistency.linearizability_search import SearchBudget, is_linearizable
-from meshkit_chaos.consistency.model_registry import check_history
-from meshkit_chaos.consistency.operations import NEVER, Operation
+from meshkit_chaos.slo.consistency.linearizability import SearchBudget, is_linearizable
+from meshkit_chaos.slo.consistency.operations import NEVER, Operation
+from meshkit_chaos.slo.consistency.registry import check_history
 
 
 def brute_force(operations, value=None):

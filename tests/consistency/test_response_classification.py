@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.workload_clients.request_client import RequestClient
-from meshkit_chaos.network.member_http_clients import member_client
+from meshkit_chaos.environments.network.http_clients import member_client
+from meshkit_chaos.environments.secrets.resolution import Secrets
+from meshkit_chaos.environments.workload_clients.clients import RequestClient
 from meshkit_chaos.slo import HttpCheck, TcpCheck
 from meshkit_chaos.slo.workload import Request, RequestTemplate, ValueSource, Workload
 

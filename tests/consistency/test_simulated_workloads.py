@@ -14,19 +14,19 @@ import pytest
 import yaml
 from in_process_cli import command
 
-from meshkit_chaos.campaign.scenario_test_runner import simulate_scenario
-from meshkit_chaos.environments.kinds.simulated.scenario_test_environment import ScriptedEnvironment
+from meshkit_chaos.environments.kinds.simulated.scripted import ScriptedEnvironment
 from meshkit_chaos.environments.kinds.simulated.workload_store import SimulatedClient, WorkloadStore
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.storage_url_opener import read_history
-from meshkit_chaos.input_files import load_scenarios_and_environment
-from meshkit_chaos.metric_collection.prober import Prober
+from meshkit_chaos.environments.sampling.prober import Prober
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.history.opening import read_history
 from meshkit_chaos.report.console import _describe_other_objectives
-from meshkit_chaos.report.html_view_models import _summarise_untimed_finding
-from meshkit_chaos.run.workload_operations import OperationChooser
-from meshkit_chaos.scenario.scenario_test_loader import load_tests
+from meshkit_chaos.report.html.views import _summarise_untimed_finding
+from meshkit_chaos.run.scenario_tests.runner import simulate_scenario
+from meshkit_chaos.run.workloads.operations import OperationChooser
+from meshkit_chaos.scenario.input_files import load_scenarios_and_environment
+from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.scenario.testing.loading import load_tests
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 from meshkit_chaos.slo import CheckResult
 from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Workload
 

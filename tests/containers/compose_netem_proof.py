@@ -10,7 +10,7 @@ from msgspec import structs
 from private_docker_engine import PrivateEngine
 from small_compose_project import MESH, deployed, send_datagrams, shape_link
 
-from meshkit_chaos.environments.kinds.compose.fault_requirements import find_missing_kernel_features
+from meshkit_chaos.environments.kinds.compose.faults.requirements import find_missing_kernel_features
 from meshkit_chaos.faults import LinkPolicy, Unshape
 from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
 from meshkit_chaos.slo import Duration, Ratio

@@ -13,8 +13,8 @@ from pathlib import Path
 from lab_runs import wait_for
 
 from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_BUILD_CONTEXT
-from meshkit_chaos.environments.kinds.process.member_spec_resolution import find_binary
-from meshkit_chaos.network.namespaces import CLONE_NEWNET, OWN_NETWORK, enter_namespace
+from meshkit_chaos.environments.kinds.process.specs import find_binary
+from meshkit_chaos.environments.network.isolated.namespaces import CLONE_NEWNET, OWN_NETWORK, enter_namespace
 from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
 
 # A private /run hides the machine's Engine and containerd. `cat` holds the namespaces while the Engine restarts.

@@ -11,13 +11,13 @@ from pathlib import Path
 
 from private_docker_engine import in_network_of, run_checked
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.environments.commands.allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
 from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironment
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
 from meshkit_chaos.faults import LinkPolicy, Shape
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
+from meshkit_chaos.scenario.loading import load_environment
 from meshkit_chaos.slo import Duration
 
 ROOT = Path(__file__).parents[2]

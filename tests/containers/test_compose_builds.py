@@ -10,9 +10,9 @@ from made_up_repository import MadeUpRepository
 from private_docker_engine import run_checked
 from small_compose_project import TWO_MEMBER_MESH, write_project
 
-from meshkit_chaos.execution.last_release import with_last_release
-from meshkit_chaos.gate.release_check_workflow import file_sha256
-from meshkit_chaos.input_files import load_environment_if_valid
+from meshkit_chaos.gate.check import file_sha256
+from meshkit_chaos.run.builds.last_release import with_last_release
+from meshkit_chaos.scenario.input_files import load_environment_if_valid
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("engine")]
 SERVE = "trap exit TERM; httpd -p 8080 -h ${PAGES:-/etc}; sleep 9999 & wait"

@@ -9,18 +9,18 @@ from pathlib import Path
 import pytest
 from small_compose_project import MESH, SCENARIOS, STAGING, write_project
 
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
-from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
-from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, choose_api_version, find_compose
-from meshkit_chaos.environments.kinds.compose.fault_requirements import QDISCS_BY_FAULT
-from meshkit_chaos.environments.kinds.compose.project_isolation import (
+from meshkit_chaos.environments.kinds.compose.engine.addresses import EngineLocation
+from meshkit_chaos.environments.kinds.compose.engine.client import DockerEngine, choose_api_version, find_compose
+from meshkit_chaos.environments.kinds.compose.engine.containers import Container
+from meshkit_chaos.environments.kinds.compose.faults.requirements import QDISCS_BY_FAULT
+from meshkit_chaos.environments.kinds.compose.project.images import with_named_images
+from meshkit_chaos.environments.kinds.compose.project.isolation import (
     ServiceOverrides,
     isolate_project,
     map_members_to_services,
 )
-from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE
 
 

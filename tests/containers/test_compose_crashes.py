@@ -17,9 +17,9 @@ from private_docker_engine import PrivateEngine, run_checked
 from small_compose_project import SCENARIOS, running_project, write_project
 
 from command_stopping import stop_command
-from meshkit_chaos.clock import boot_id
-from meshkit_chaos.run.rollback_after_crash import read_events
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.base.clock import boot_id
+from meshkit_chaos.run.rollback.after_crash import read_events
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(1800)]
 KILL_COUNT = 30 if os.environ.get("MESHKIT_CHAOS_COMPOSE") == "all" else 6

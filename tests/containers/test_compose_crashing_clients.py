@@ -9,7 +9,7 @@ from small_compose_project import MESH, STAGING, mesh_of, running_project, shell
 from test_compose_crashes import kill_together, wait_for_event
 from test_compose_rollback import IDLE
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 CONNECTS = "timeout 1 nc -w 1 a 8080 </dev/null"

@@ -27,9 +27,9 @@ from small_compose_project import (
     write_project,
 )
 
-from meshkit_chaos.environments.environment_from_saved_state import open_environment
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.kinds.reopen import open_environment
 from meshkit_chaos.faults import CpuLimit, Impose, Kill, Lift, LinkPolicy, MemoryLimit, NamedLever, Start, Stop
 from meshkit_chaos.slo import Duration
 

@@ -19,7 +19,7 @@ from small_compose_project import (
     write_scenario,
 )
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 RECOVERS = "{recover: answers, within: 20s, settle: 1s}"

@@ -22,10 +22,10 @@ from small_compose_project import (
     write_scenario,
 )
 
+from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
-from meshkit_chaos.errors import CannotRun
 from meshkit_chaos.faults import Kill, Start
-from meshkit_chaos.run_journal.events import ProblemNoted
+from meshkit_chaos.verdict.journal.events import ProblemNoted
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 SINGLE_MEMBER_MESH = MESH.replace("{service: node, replicas: 3}", "[node]")

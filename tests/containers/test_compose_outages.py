@@ -14,9 +14,9 @@ from private_docker_engine import PrivateEngine
 from small_compose_project import MESH, SCENARIOS, SERVER, deployed, write_project
 from test_compose_crashes import wait_for_event
 
-from meshkit_chaos.network.pausable_request_timeout import MemberTimeout
-from meshkit_chaos.run_journal.events import FaultInjected
+from meshkit_chaos.environments.network.timeouts import MemberTimeout
 from meshkit_chaos.slo import Duration, TcpCheck
+from meshkit_chaos.verdict.journal.events import FaultInjected
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 SINGLE_MEMBER_MESH = MESH.replace("replicas: 3", "replicas: 1") + "accept_risks: [outside-access]\n"

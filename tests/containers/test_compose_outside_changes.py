@@ -6,7 +6,7 @@ import pytest
 from private_docker_engine import run_checked
 from small_compose_project import STAGING, mesh_of, running_project, shell_service, write_scenario
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow, pytest.mark.nightly]
 STACK = f"services: {{a: {shell_service('true')}, b: {shell_service('true')}, store: {shell_service('true')}}}"

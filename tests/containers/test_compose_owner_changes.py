@@ -14,7 +14,7 @@ from small_compose_project import STAGING, mesh_of, running_project, shell_servi
 from test_compose_crashes import kill_together, run_recover, wait_for_event
 from test_compose_rollback import CRASHES_ON_REQUEST, IDLE, RECOVERS
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.nightly, pytest.mark.usefixtures("engine")]
 

@@ -22,8 +22,8 @@ from small_compose_project import (
 from test_compose_crashes import wait_for_event
 
 from meshkit_chaos.faults import Kill, LinkPolicy, Start, Unshape
-from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Ratio
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 PEER = '  peer: {probe: {http: {url: "http://${member.host}:8080/peer"}, every: 300ms, timeout: 2s, need: all}}'

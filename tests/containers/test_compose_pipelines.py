@@ -12,8 +12,8 @@ from act_runner import ActRepository
 from private_docker_engine import PrivateEngine
 from small_compose_project import SCENARIOS, TWO_MEMBER_MESH, write_project
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 WORKFLOWS = [("schedule", "chaos-nightly"), ("workflow_dispatch", "chaos-on-demand")]

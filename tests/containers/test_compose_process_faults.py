@@ -16,8 +16,8 @@ from small_compose_project import (
     write_scenario,
 )
 
-from meshkit_chaos.environments.kinds.compose.container_processes import ContainerProcessTable
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
+from meshkit_chaos.environments.kinds.compose.faults.processes import ContainerProcessTable
 from meshkit_chaos.faults import Impose, Lift, ProcessHit
 from meshkit_chaos.slo import Duration
 

@@ -9,7 +9,7 @@ from lab_runs import Sandbox, wait_for
 from private_docker_engine import PrivateEngine, run_checked
 from small_compose_project import STAGING, mesh_of, running_project, shell_service, write_project, write_scenario
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.nightly]
 SLOW = json.dumps(

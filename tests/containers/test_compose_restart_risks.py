@@ -17,7 +17,7 @@ from small_compose_project import (
 )
 from test_compose_crashes import wait_for_event
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 RECOVERS = "{recover: answers, within: 20s, settle: 1s}"

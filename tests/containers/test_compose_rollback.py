@@ -22,8 +22,8 @@ from small_compose_project import (
 from test_compose_crashes import kill_together, run_recover, wait_for_event
 
 from meshkit_chaos.faults import CpuLimit, Impose, Kill, Lift, MemoryLimit, Start, Stop, condition_name
-from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 RECOVERS = "{recover: answers, within: 20s, settle: 1s}"

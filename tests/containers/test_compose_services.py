@@ -18,11 +18,11 @@ from small_compose_project import (
 )
 from test_compose_crashes import wait_for_event
 
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.compose.driver import DRIVER
-from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Impose, Kill, Lift, ProcessHit, Start
-from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.usefixtures("engine")]
 IDLE = shell_service("true")
@@ -110,7 +110,7 @@ def test_an_interrupted_stop_of_one_process_is_undone(
     tmp_path: Path, engine: PrivateEngine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The worker finishes its shutdown. Nothing restarts it, so the container is restarted, gracefully too."""
-    monkeypatch.setattr("meshkit_chaos.environments.actions.child_process_signals._RESTART_TIMEOUT", Duration(0))
+    monkeypatch.setattr("meshkit_chaos.environments.actions.child_processes._RESTART_TIMEOUT", Duration(0))
     worker = 'trap "echo stopping; sleep 3; echo stopped; exit" TERM; echo started; while :; do sleep 0.1; done'
     a = shell_service(f"trap 'echo flushed; exit' TERM; busybox sh -c '{worker}' worker & true")
     stop = Impose(member="a", condition=ProcessHit(act="stop", arguments=" worker$"), layer="it", lasting=Duration(0))

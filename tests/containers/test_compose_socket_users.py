@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.engine_socket_users import (
+from meshkit_chaos.environments.kinds.compose.engine.containers import Container
+from meshkit_chaos.environments.kinds.compose.survey.socket_users import (
     find_label_readers,
     find_socket_users,
     reject_socket_users,

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.command_allowlist import CommandUse
-from meshkit_chaos.environments.kinds.compose.containers import Container
-from meshkit_chaos.environments.kinds.compose.neighbour_conflicts import (
+from meshkit_chaos.environments.commands.allowlist import CommandUse
+from meshkit_chaos.environments.kinds.compose.engine.containers import Container
+from meshkit_chaos.environments.kinds.compose.project.shared_data import find_shared_places
+from meshkit_chaos.environments.kinds.compose.survey.conflicts import (
     describe_outside_references,
     find_command_conflicts,
     find_host_name_conflicts,
     find_saved_addresses,
 )
-from meshkit_chaos.environments.kinds.compose.project_survey import require_host_ports
-from meshkit_chaos.environments.kinds.compose.shared_data import find_shared_places
+from meshkit_chaos.environments.kinds.compose.survey.project import require_host_ports
 
 PUBLISHER = {"ports": [{"published": "7001", "target": 1}, {"published": "7002-7003", "target": 2}]}
 

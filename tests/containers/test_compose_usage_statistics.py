@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from meshkit_chaos.environments.kinds.compose.resource_limits import ResourceUsage, _lacks_statistics
+from meshkit_chaos.environments.kinds.compose.faults.resources import ResourceUsage, _lacks_statistics
 
 
 @pytest.mark.parametrize(

@@ -19,27 +19,27 @@ from gate_builders import HOUR, NOW, SECOND, make_invocation, make_policy, make_
 from history_builder import JOURNAL, START, TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
 from log_builder import write_results_with_logs
 
-from meshkit_chaos.clock import ManualClock, SystemClock
-from meshkit_chaos.dashboard.data_source_assembly import LiveSources
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download
-from meshkit_chaos.dashboard.shared.runs_in_progress import RunInProgress, RunWatcher
-from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
-from meshkit_chaos.gate.override_data_model import Accepted, Override, Overrides
-from meshkit_chaos.history.archive_extraction import open_stored_results
-from meshkit_chaos.history.data_model import PastInvocation, PastScenario
+from meshkit_chaos.base.clock import ManualClock, SystemClock
+from meshkit_chaos.dashboard.downloads import load_download
+from meshkit_chaos.dashboard.live_runs import RunInProgress, RunWatcher
+from meshkit_chaos.dashboard.live_sources import LiveSources
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.gate.log.audit import GENESIS_HASH, LogEntry, seal_entry
+from meshkit_chaos.gate.overrides.model import Accepted, Override, Overrides
+from meshkit_chaos.history.files.extraction import open_stored_results
+from meshkit_chaos.history.files.logs import read_logs
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.member_log_archives import read_logs
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.json_codec import encode
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
-from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.sparkline import Message
-from meshkit_chaos.report.shared_labels_and_formats import URGENCY
-from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.history.model import PastInvocation, PastScenario
+from meshkit_chaos.history.store import History
+from meshkit_chaos.notify.decisions.causes import Cause
+from meshkit_chaos.notify.messages.content import Message
+from meshkit_chaos.notify.model import Delivery, DeliveryState, NotifyAction, Receipt
+from meshkit_chaos.report.labels import URGENCY
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.json_codec import encode
+from meshkit_chaos.verdict.journal.executables import BinaryFacts
+from meshkit_chaos.verdict.model import VerdictName
 
 NIGHTS: Final = 14
 MISSED_NIGHTS: Final = frozenset({4, 5})
@@ -166,7 +166,7 @@ def _make_nightly_results(number: int, held: History, folder: Path) -> Iterator[
 
 
 def _query_all_results() -> Any:
-    from meshkit_chaos.history.data_model import ResultQuery  # noqa: PLC0415  # only here
+    from meshkit_chaos.history.model import ResultQuery  # noqa: PLC0415  # only here
 
     return ResultQuery(invalidated=True)
 

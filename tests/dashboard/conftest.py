@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from meshkit_chaos.dashboard.static_export import export_site as export
+from meshkit_chaos.dashboard.export import export_site as export
 
 if TYPE_CHECKING:
     from browser_test_site import BrowserTestSite

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.store import History
 
 uvicorn: Any = pytest.importorskip("uvicorn", reason="pip install 'meshkit-chaos[dashboard]': the dashboard is served")
 pytest.importorskip("starlette", reason="pip install 'meshkit-chaos[dashboard]': the dashboard is served")

@@ -5,12 +5,12 @@ import re
 
 from gate_builders import NOW, make_history
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.history.scenario_renames import RenamingReader
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.history.views.renames import RenamingReader
 
 
 def make_sources(*results, policy=None, overrides=None, deliveries=(), now=NOW, served=True):

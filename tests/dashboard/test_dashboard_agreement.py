@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from life_model import CLUSTERS, FAST, FILES, MESH, REFS, SLOW, Repository, check_seeds
 
-from meshkit_chaos.dashboard.data_source_assembly import LiveSources, build_sources, fingerprint_inputs
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.history.storage_url_opener import open_history
+from meshkit_chaos.dashboard.live_sources import LiveSources, build_sources, fingerprint_inputs
+from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.history.opening import open_history
 
 SHADOW = 'requirements: [{id: first, scenarios: [s0]}, {id: others, scenarios: ["*"], mode: shadow}]\n'
 OPTIONS = {"policy_ref": "origin/main", "overrides_ref": "origin/main", "overrides": None, "log": None, "compare": ""}

@@ -13,10 +13,10 @@ from in_process_cli import command
 from page_reading import make_sources
 from test_dashboard_readiness import ALL, SITUATIONS, delivery, drifting_nights, night
 
-from meshkit_chaos.dashboard.data_source_assembly import LiveSources
+from meshkit_chaos.dashboard.live_sources import LiveSources
 from meshkit_chaos.dashboard.server.app import ServerComponents
 from meshkit_chaos.dashboard.server.startup import build_server_parts
-from meshkit_chaos.history.storage_url_opener import open_history
+from meshkit_chaos.history.opening import open_history
 
 pytestmark = pytest.mark.slow
 

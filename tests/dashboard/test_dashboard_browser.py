@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from browser import LAPTOP, PHONE, SMALL_PHONE, WALL, open_monitored_page
 
-from meshkit_chaos.dashboard.page_router import PAGES
-from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.router import PAGES
 
 if TYPE_CHECKING:
     from browser_test_site import BrowserTestSite
@@ -19,14 +19,14 @@ RUN_WITHOUT_EVIDENCE = "NIGHT03longname1"
 """The id of a run whose evidence is not available."""
 PAGES = (
     *PAGES,
-    page_url_paths.scenario_page("hostile-title"),
-    page_url_paths.scenario_page("long-name"),
+    urls.scenario_page("hostile-title"),
+    urls.scenario_page("long-name"),
     "invocation",
     "run",
-    page_url_paths.run_page(RUN_WITHOUT_EVIDENCE),
+    urls.run_page(RUN_WITHOUT_EVIDENCE),
 )
 
-ABSENT_PAGES = {("file", page_url_paths.LIVE), ("server", page_url_paths.BY_VERSION), ("file", page_url_paths.BY_VERSION)}
+ABSENT_PAGES = {("file", urls.LIVE), ("server", urls.BY_VERSION), ("file", urls.BY_VERSION)}
 """Pages that do not exist: an export has no live page, and the readiness page is already by version."""
 
 
@@ -34,15 +34,15 @@ def resolve_page_path(page: str, world: BrowserTestSite) -> str:
     """Return a page's path. ``run`` and ``invocation`` stand for the newest one with evidence."""
     newest = world.sources.reader.newest(1)[0].invocation
     if page == "invocation":
-        return page_url_paths.invocation_page(newest)
+        return urls.invocation_page(newest)
     if page == "run":
         found = world.sources.reader.invocation(newest)
         assert found is not None
-        return page_url_paths.run_page(next(one for one in found[1] if one.scenario == "too-strict").runs[0].run)
+        return urls.run_page(next(one for one in found[1] if one.scenario == "too-strict").runs[0].run)
     return page
 
 
-@pytest.mark.parametrize("page", [*PAGES, page_url_paths.LIVE])
+@pytest.mark.parametrize("page", [*PAGES, urls.LIVE])
 @pytest.mark.parametrize("mode", ["server", "file"])
 def test_every_page_renders_cleanly_in_a_browser(
     mode: str, page: str, world: BrowserTestSite, browser: Any, homes: dict[str, str], axe: str

@@ -11,7 +11,7 @@ from browser import PHONE, open_monitored_page
 from browser_test_site import HOSTILE_SCENARIO, SCENARIOS
 from test_dashboard_browser import resolve_page_path
 
-from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.dashboard import urls
 
 if TYPE_CHECKING:
     from browser_test_site import BrowserTestSite
@@ -67,7 +67,7 @@ def test_everything_is_reached_by_tab(page: str, world: BrowserTestSite, browser
 def test_the_arrow_keys_go_from_run_to_run(mode: str, browser: Any, homes: dict[str, str]) -> None:
     """A chart is one tab stop. The arrow keys move between its runs with a focus ring, and Enter opens the focused run."""
     with open_monitored_page(browser, homes[mode], reduced_motion="reduce") as one:
-        shown = one.go(page_url_paths.scenario_page(HOSTILE_SCENARIO))
+        shown = one.go(urls.scenario_page(HOSTILE_SCENARIO))
         stops = shown.locator(".plot a[tabindex='0']")
         assert stops.count() == 1
         stops.focus()
@@ -85,7 +85,7 @@ def test_the_arrow_keys_go_from_run_to_run(mode: str, browser: Any, homes: dict[
 def test_focused_cell_is_not_hidden_by_name_column(browser: Any, homes: dict[str, str]) -> None:
     """Tabbing backwards through a scrolled row keeps the focused cell visible."""
     with open_monitored_page(browser, homes["file"], size=PHONE) as one:
-        shown = one.go(page_url_paths.GRID)
+        shown = one.go(urls.GRID)
         shown.locator("tbody tr").first.locator("td a").last.focus()
         for _ in range(11):
             shown.keyboard.press("Shift+Tab")
@@ -97,7 +97,7 @@ def test_focused_cell_is_not_hidden_by_name_column(browser: Any, homes: dict[str
 def test_the_skip_link_leads_past_the_header(mode: str, browser: Any, homes: dict[str, str]) -> None:
     """The skip link is the first tab stop, is visible when focused, and leads to the content."""
     with open_monitored_page(browser, homes[mode]) as one:
-        shown = one.go(page_url_paths.GRID)
+        shown = one.go(urls.GRID)
         shown.keyboard.press("Tab")
         assert shown.evaluate("document.activeElement.className") == "skip"
         assert shown.evaluate(_FOCUSED)[1:3] == [True, True]
@@ -109,7 +109,7 @@ def test_the_skip_link_leads_past_the_header(mode: str, browser: Any, homes: dic
 def test_grid_can_be_filtered_and_opened_by_keyboard(mode: str, browser: Any, homes: dict[str, str]) -> None:
     """A slash focuses the filter, only rows with all terms remain, and Enter on a cell opens its result."""
     with open_monitored_page(browser, homes[mode]) as one:
-        shown = one.go(page_url_paths.GRID)
+        shown = one.go(urls.GRID)
         rows = shown.locator("tbody tr:visible")
         assert rows.count() == SCENARIOS
         shown.keyboard.press("/")
@@ -144,7 +144,7 @@ def test_details_open_by_enter(mode: str, world: BrowserTestSite, browser: Any, 
 def test_pages_are_readable_without_javascript(mode: str, exported: Path, browser: Any, homes: dict[str, str]) -> None:
     """Without JavaScript, the controls that need it are hidden and all content is still there."""
     with open_monitored_page(browser, homes[mode], java_script_enabled=False) as one:
-        shown = one.go(page_url_paths.GRID)
+        shown = one.go(urls.GRID)
         assert shown.locator("tbody tr:visible").count() == SCENARIOS
         assert not shown.locator("input[type=search]").is_visible()
         for path in sorted(file.relative_to(exported).as_posix() for file in exported.glob("*.html")):
@@ -180,7 +180,7 @@ def test_the_live_page_follows_a_run(world: BrowserTestSite, browser: Any, homes
     journal = world.runs / "now/runs/leader-killed/001/journal.jsonl"
     begun = journal.read_bytes()
     with open_monitored_page(browser, homes["server"]) as one:
-        shown = one.go(page_url_paths.LIVE)
+        shown = one.go(urls.LIVE)
         lines = shown.locator("[data-lines] li")
         lines.first.wait_for()
         before = lines.count()
@@ -195,7 +195,7 @@ def test_the_live_page_follows_a_run(world: BrowserTestSite, browser: Any, homes
             journal.write_bytes(begun)
 
 
-@pytest.mark.parametrize("page", [page_url_paths.GRID, page_url_paths.GATE, "invocation", "run"])
+@pytest.mark.parametrize("page", [urls.GRID, urls.GATE, "invocation", "run"])
 def test_print_layout_shows_only_content(page: str, world: BrowserTestSite, browser: Any, homes: dict[str, str]) -> None:
     """The print layout has no navigation or forms, nothing is cut off or collapsed, and it renders as a PDF."""
     with open_monitored_page(browser, homes["file"]) as one:
@@ -211,7 +211,7 @@ def test_print_layout_shows_only_content(page: str, world: BrowserTestSite, brow
         assert shown.pdf().startswith(b"%PDF-")
 
 
-@pytest.mark.parametrize("page", [page_url_paths.READINESS, page_url_paths.GRID, "run"])
+@pytest.mark.parametrize("page", [urls.READINESS, urls.GRID, "run"])
 @pytest.mark.parametrize("scheme", ["light", "dark"])
 def test_forced_colours_and_reduced_motion_are_supported(
     scheme: str, page: str, world: BrowserTestSite, browser: Any, homes: dict[str, str], axe: str
@@ -246,7 +246,7 @@ def test_times_are_utc_and_can_be_local(mode: str, world: BrowserTestSite, brows
         assert re.search("Asia/(Kolkata|Calcutta)", shown.locator("footer").inner_text())
         button.press("Enter")
         assert shown.locator("body").inner_text() == before
-        shown = one.go(page_url_paths.GATE)
+        shown = one.go(urls.GATE)
         assert "2026-11-25 02:00Z" in shown.locator("main").inner_text()
         shown.locator("[data-zone]").press("Enter")
         assert not re.search(r"\d\d:\d\d(Z| UTC)", shown.locator("body").inner_text())

@@ -17,11 +17,11 @@ from log_builder import write_results_with_logs
 from msgspec import structs
 
 from meshkit_chaos.dashboard.export_selection import DEFAULT_PAGES, select_detailed, select_pages
-from meshkit_chaos.dashboard.scenario.whole_history import MAX_PERIODS
-from meshkit_chaos.history.data_model import PastScenario, RunContext
-from meshkit_chaos.history.index_locks_and_writes import put_invocation
-from meshkit_chaos.history.storage_url_opener import open_history
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.dashboard.pages.scenario.whole_history import MAX_PERIODS
+from meshkit_chaos.history.index.writes import put_invocation
+from meshkit_chaos.history.model import PastScenario, RunContext
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.verdict.model import VerdictName
 
 
 def make_night(night: int, verdict: VerdictName = "pass", *, cluster: int = 0, **changes: object) -> PastScenario:

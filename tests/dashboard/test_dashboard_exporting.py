@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 from gate_builders import NOW, make_history, make_invocation, make_result, make_run
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.static_export import export_site
-from meshkit_chaos.errors import UsageError
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.export import export_site
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
 
 
 class ExportInterrupted(Exception):
@@ -60,8 +60,8 @@ def test_index_page_is_written_last(tmp_path: Path) -> None:
 
     with pytest.raises(ExportInterrupted):
         export_site(make_site(), tmp_path / "stopped", progress=stop)
-    assert not (tmp_path / "stopped" / page_url_paths.READINESS).exists()
-    assert (out / page_url_paths.READINESS).is_file()
+    assert not (tmp_path / "stopped" / urls.READINESS).exists()
+    assert (out / urls.READINESS).is_file()
 
 
 def test_overview_pages_are_written_after_their_targets() -> None:
@@ -69,7 +69,7 @@ def test_overview_pages_are_written_after_their_targets() -> None:
     order = [path for path, _ in make_site().every()]
     kinds = list(dict.fromkeys(path.partition("/")[0] if "/" in path else "top" for path in order))
     assert kinds == ["run", "invocation", "scenario", "top"]
-    assert order[-1] == page_url_paths.READINESS
+    assert order[-1] == urls.READINESS
 
 
 def test_ingest_during_export_leaves_no_broken_links() -> None:
@@ -82,7 +82,7 @@ def test_ingest_during_export_leaves_no_broken_links() -> None:
         written[path] = text
         if len(written) == 1:
             held.add(make_invocation([late]), [late])
-    assert 'aria-disabled="true">' in written[page_url_paths.scenario_page("leader-killed")]
+    assert 'aria-disabled="true">' in written[urls.scenario_page("leader-killed")]
     links = {
         posixpath.normpath(posixpath.join(posixpath.dirname(path), link.partition("#")[0].partition("?")[0]))
         for path, text in written.items()
@@ -96,7 +96,7 @@ def test_extra_files_are_written_before_index_page(tmp_path: Path) -> None:
     more = (("badge/release.svg", "<svg/>"), ("evidence/I0.tar.gz", b"x"))
 
     def stop(count: int) -> None:
-        if (tmp_path / "out" / page_url_paths.READINESS).exists():
+        if (tmp_path / "out" / urls.READINESS).exists():
             raise ExportInterrupted
 
     with pytest.raises(ExportInterrupted):

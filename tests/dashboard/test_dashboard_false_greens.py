@@ -9,16 +9,16 @@ import pytest
 from gate_builders import HOUR, NOW, make_history, make_policy, make_result, make_run
 from msgspec import structs
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.verdict.model import EnvironmentName
 
 
 def make_sources(*results: PastScenario, rules: Policy | None = None, now: int = NOW) -> DataSources:
@@ -42,7 +42,7 @@ def render_badge_label(made: DataSources, path: str) -> str:
 def test_pass_from_the_future_is_stale() -> None:
     """A runner whose clock is ahead leaves a pass that never ages. Pages and badges treat it as stale, as the gate does."""
     made = make_sources(make_result("pass", hours=-48, modules=("m",)))
-    assert "Stale" in render_page_text(made, page_url_paths.READINESS)
+    assert "Stale" in render_page_text(made, urls.READINESS)
     assert render_badge_label(made, "module/m.svg") == "m: ? stale"
     assert "stale" in render_badge_label(made, "scenario/leader-killed.svg")
     assert "0 of 1 scenario passed" in render_badge_label(made, "release.svg")
@@ -58,42 +58,42 @@ def test_small_clock_skew_is_tolerated() -> None:
 def test_run_from_the_future_gives_no_coverage() -> None:
     """The coverage page ignores a run with a timestamp in the future."""
     ahead = make_result("pass", hours=-48, runs=(make_run("pass", faults=("kill",)),), modules=("m",))
-    assert f"0 of {len(CATALOGUE)} combinations tested so far" in render_page_text(make_sources(ahead), page_url_paths.COVERAGE)
+    assert f"0 of {len(CATALOGUE)} combinations tested so far" in render_page_text(make_sources(ahead), urls.COVERAGE)
 
 
 @pytest.mark.parametrize(("state", "said"), [("dirty", "lab-1 was left dirty"), ("unknown", "in an unknown state")])
-@pytest.mark.parametrize("path", [page_url_paths.READINESS, page_url_paths.GRID])
+@pytest.mark.parametrize("path", [urls.READINESS, urls.GRID])
 def test_unclean_environment_is_reported_first(state: EnvironmentName, said: str, path: str) -> None:
     """The warning is at the top of the page, with a link to the invocation and the command that fixes it."""
     left = make_run("inconclusive", environment=state)
     made = make_sources(make_result("inconclusive", runs=(left,), environment=state, invocation="I9", modules=("m",)))
     assert said in render_page_text(made, path)[:200]
     assert "meshkit-chaos recover" in render_page_text(made, path)
-    assert page_url_paths.relative(page_url_paths.invocation_page("I9"), page_path=path) in (Site(made).page(path) or "")
+    assert urls.relative(urls.invocation_page("I9"), page_path=path) in (Site(made).page(path) or "")
 
 
 def test_restored_environment_is_not_reported() -> None:
     """A newer run that left the environment clean removes the warning, but a rejected run that touched nothing does not."""
     dirty = make_result("inconclusive", hours=30, environment="dirty", invocation="I1")
     assert "left dirty" not in render_page_text(
-        make_sources(make_result("pass", hours=2, invocation="I2"), dirty), page_url_paths.READINESS
+        make_sources(make_result("pass", hours=2, invocation="I2"), dirty), urls.READINESS
     )
     refused = make_result("not-run", hours=2, environment="untouched", invocation="I2")
-    assert "left dirty" in render_page_text(make_sources(refused, dirty), page_url_paths.READINESS)
+    assert "left dirty" in render_page_text(make_sources(refused, dirty), urls.READINESS)
 
 
 def test_yesterday_is_not_called_today() -> None:
     """A run from the previous evening is one day old after midnight UTC, however few hours have passed."""
     proof = make_result("pass", hours=9, runs=(make_run("pass", faults=("kill",)),), modules=("m",))
-    assert "today" not in render_page_text(make_sources(proof), page_url_paths.COVERAGE)
-    assert "1 d ago" in render_page_text(make_sources(proof), page_url_paths.COVERAGE)
-    assert "today" in render_page_text(make_sources(proof, now=NOW - 8 * HOUR - 1), page_url_paths.COVERAGE)
+    assert "today" not in render_page_text(make_sources(proof), urls.COVERAGE)
+    assert "1 d ago" in render_page_text(make_sources(proof), urls.COVERAGE)
+    assert "today" in render_page_text(make_sources(proof, now=NOW - 8 * HOUR - 1), urls.COVERAGE)
 
 
 def test_invalidated_cell_has_a_text_label() -> None:
     """An invalidated pass is labelled in words, because colour alone must not convey anything."""
     aside = make_result("pass", runs=(make_run("pass", invalidated="wrong build"),), invocation="I2")
-    page = render_page_text(make_sources(aside, make_result("pass", hours=26, invocation="I1")), page_url_paths.GRID)
+    page = render_page_text(make_sources(aside, make_result("pass", hours=26, invocation="I1")), urls.GRID)
     assert page.count(" marked invalid") == 2  # its cell, and the legend
 
 
@@ -101,16 +101,16 @@ def test_an_invocation_leads_to_each_of_its_runs() -> None:
     """The invocation page, which a grid cell opens, links to the page of each run."""
     runs = tuple(make_run("fail", number) for number in (1, 2, 3))
     made = make_sources(make_result("fail", runs=runs, invocation="I2"), make_result("pass", scenario="other", invocation="I2"))
-    page = Site(made).page(page_url_paths.invocation_page("I2")) or ""
+    page = Site(made).page(urls.invocation_page("I2")) or ""
     for run in ("R1", "R2", "R3"):
-        assert f'href="../{page_url_paths.run_page(run)}"' in page
-    assert "run details" in render_page_text(made, page_url_paths.invocation_page("I2"))
+        assert f'href="../{urls.run_page(run)}"' in page
+    assert "run details" in render_page_text(made, urls.invocation_page("I2"))
 
 
 def test_invocation_page_shows_invalidated_results(golden) -> None:
     """The invalidation is shown next to the scenario's verdict, not only in the run's details."""
     made = make_sources(make_result("pass", runs=(make_run("pass", invalidated="wrong build"),), invocation="I2"))
-    assert render_page_text(made, page_url_paths.invocation_page("I2")) == golden
+    assert render_page_text(made, urls.invocation_page("I2")) == golden
 
 
 NIGHTLY_POLICY = b"""version: 1
@@ -124,7 +124,7 @@ def test_long_gap_collapses_into_one_column() -> None:
     """A long gap is one column with a count, so that results stay in view. A gap of three nights keeps its columns."""
     rules = make_policy(NIGHTLY_POLICY)
     old = [make_result("pass", hours=6 + 24 * night, invocation=f"I{night}") for night in (40, 44)]
-    page = render_page_text(make_sources(*old, rules=rules), page_url_paths.GRID)
+    page = render_page_text(make_sources(*old, rules=rules), urls.GRID)
     assert "40 nightly runs missed" in page
     assert page.count("did not run") == 3  # the days of the short gap
     assert "meshkit_chaos_nights_missed 43" in StatusFeeds(make_sources(*old, rules=rules)).metrics()
@@ -137,13 +137,13 @@ def test_dirty_environment_is_reported_despite_other_runs() -> None:
     )
     busy = [make_result("pass", hours=2 + number, invocation=f"B{number}") for number in range(50)]
     made = make_sources(*busy, dirty)
-    assert "The environment lab-2 was left dirty" in render_page_text(made, page_url_paths.READINESS)
+    assert "The environment lab-2 was left dirty" in render_page_text(made, urls.READINESS)
     assert 'environment_state{environment_class="lab-2",state="dirty"} 1' in StatusFeeds(made).metrics()
 
 
 def render_scenario_heading(made: DataSources, name: str) -> str:
     """Return the heading and the opening text of a scenario's page."""
-    return render_page_text(made, page_url_paths.scenario_page(name)).partition(" converge-one-leader")[0]
+    return render_page_text(made, urls.scenario_page(name)).partition(" converge-one-leader")[0]
 
 
 def test_scenario_heading_ignores_invalidated_results(golden) -> None:
@@ -172,7 +172,7 @@ def test_dirty_environment_outlasts_many_newer_runs() -> None:
     )
     often = [make_result("pass", hours=2 + n, invocation=f"I9{n}") for n in range(70)]
     made = make_sources(dirty, *often)
-    assert "staging was left dirty" in render_page_text(made, page_url_paths.READINESS)
+    assert "staging was left dirty" in render_page_text(made, urls.READINESS)
     assert 'environment_state{environment_class="staging",state="dirty"} 1' in StatusFeeds(made).metrics()
 
 
@@ -184,7 +184,7 @@ def test_only_its_own_clean_run_clears_a_dirty_cluster(last: str) -> None:
     held = make_history(*(make_result("pass", invocation=name, subject={"cluster": name}) for name in names))
     held.add(structs.replace(make_history(dirty).invocations()[0], environment="dirty"), [dirty])
     made = dataclasses.replace(make_sources(), reader=held)
-    assert ("The environment lab-1 in eu was left dirty" in render_page_text(made, page_url_paths.READINESS)) == (last == "us")
+    assert ("The environment lab-1 in eu was left dirty" in render_page_text(made, urls.READINESS)) == (last == "us")
     assert f'environment_state{{environment_class="lab-1",state="dirty"}} {int(last == "us")}' in StatusFeeds(made).metrics()
 
 

@@ -10,22 +10,22 @@ import pytest
 from gate_builders import HOUR, NOW, make_history, make_policy, make_result, make_run
 from history_builder import TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
 
-from meshkit_chaos.campaign.failure_rate_statistics import confidence_interval
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.page_url_paths import decode_name, encode_name
-from meshkit_chaos.dashboard.static_export import MARKER_FILE, export_site
-from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.archive_extraction import open_stored_results
-from meshkit_chaos.history.data_model import ResultQuery
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.export import MARKER_FILE, export_site
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.dashboard.urls import decode_name, encode_name
+from meshkit_chaos.history.files.extraction import open_stored_results
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.overview_table_cells import summarise_as_cell
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview
-from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
-from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.sparkline import Message
+from meshkit_chaos.history.index.overview import DatabaseOverview
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.history.views.cells import summarise_as_cell
+from meshkit_chaos.notify.decisions.causes import Cause
+from meshkit_chaos.notify.messages.content import Message
+from meshkit_chaos.notify.model import Delivery, DeliveryState, NotifyAction, Receipt
+from meshkit_chaos.verdict.failure_rate import confidence_interval
 
 NIGHTLY_POLICY = b"""version: 1
 match: commit
@@ -56,17 +56,15 @@ def test_failing_scenarios_come_first() -> None:
         make_result("pass", scenario="failed-before", invocation="I2", hours=2),
         make_result("fail", scenario="failed-before", invocation="I1", hours=26),
     )
-    rows = re.findall(r'<tr data-search="([\w-]+)', make_site(held).page(page_url_paths.GRID) or "")
+    rows = re.findall(r'<tr data-search="([\w-]+)', make_site(held).page(urls.GRID) or "")
     assert rows == ["fails-now", "failed-before", "always-good"]
 
 
 def test_missed_nightly_run_is_shown_as_gap() -> None:
     """The grid has a column for a scheduled nightly run that did not happen."""
     held = make_history(make_result("pass", hours=6, invocation="I3"), make_result("pass", hours=54, invocation="I1"))
-    assert extract_main_text(make_site(held, nightly=True).page(page_url_paths.GRID)).count("did not run") == 1
-    assert (
-        extract_main_text(make_site(held).page(page_url_paths.GRID)).count("did not run") == 0
-    )  # without a schedule nothing was due
+    assert extract_main_text(make_site(held, nightly=True).page(urls.GRID)).count("did not run") == 1
+    assert extract_main_text(make_site(held).page(urls.GRID)).count("did not run") == 0  # without a schedule nothing was due
 
 
 def test_shards_share_a_column_but_reruns_do_not() -> None:
@@ -75,9 +73,9 @@ def test_shards_share_a_column_but_reruns_do_not() -> None:
         make_result("pass", scenario="one", invocation="A", hours=2),
         make_result("fail", scenario="two", invocation="B", hours=3),
     )
-    assert extract_main_text(make_site(shards).page(page_url_paths.GRID)).count("11-25") == 1
+    assert extract_main_text(make_site(shards).page(urls.GRID)).count("11-25") == 1
     repeated = make_history(make_result("pass", invocation="A", hours=2), make_result("fail", invocation="B", hours=3))
-    assert extract_main_text(make_site(repeated).page(page_url_paths.GRID)).count("11-25") == 2
+    assert extract_main_text(make_site(repeated).page(urls.GRID)).count("11-25") == 2
 
 
 def test_announced_scenario_without_result_is_shown_as_lost() -> None:
@@ -86,8 +84,8 @@ def test_announced_scenario_without_result_is_shown_as_lost() -> None:
     from gate_builders import make_invocation  # noqa: PLC0415  # only here
 
     held.add(make_invocation([make_result("pass", invocation="I1")], "vanished"), [make_result("pass", invocation="I1")])
-    assert "scheduled, but left no result" in (make_site(held).page(page_url_paths.GRID) or "")
-    assert "vanished" in extract_main_text(make_site(held).page(page_url_paths.invocation_page("I1")))
+    assert "scheduled, but left no result" in (make_site(held).page(urls.GRID) or "")
+    assert "vanished" in extract_main_text(make_site(held).page(urls.invocation_page("I1")))
 
 
 @pytest.mark.parametrize(
@@ -102,7 +100,7 @@ def test_announced_scenario_without_result_is_shown_as_lost() -> None:
 def test_only_a_fresh_pass_is_ready(verdict: str, hours: int, said: str) -> None:
     """Without a fresh pass, the page shows the actual status."""
     held = make_history(make_result(verdict, hours=hours, modules=("m",)))  # type: ignore[arg-type]  # one of the verdicts
-    shown = extract_main_text(make_site(held).page(page_url_paths.READINESS))
+    shown = extract_main_text(make_site(held).page(urls.READINESS))
     assert "0 of 1 scenario passed" in shown
     assert said in shown
 
@@ -110,13 +108,13 @@ def test_only_a_fresh_pass_is_ready(verdict: str, hours: int, said: str) -> None
 def test_invalidated_pass_does_not_make_release_ready() -> None:
     """An invalidated pass does not count as a valid result."""
     held = make_history(make_result("pass", runs=(make_run("pass", invalidated="wrong build"),), modules=("m",)))
-    assert "no valid result" in extract_main_text(make_site(held).page(page_url_paths.READINESS))
+    assert "no valid result" in extract_main_text(make_site(held).page(urls.READINESS))
 
 
 def test_an_empty_history_is_not_ready(golden) -> None:
     """No page treats the absence of results as a good sign."""
-    assert extract_main_text(make_site(MemoryHistory()).page(page_url_paths.READINESS)) == golden
-    assert extract_main_text(make_site(MemoryHistory()).page(page_url_paths.GRID)) == golden
+    assert extract_main_text(make_site(MemoryHistory()).page(urls.READINESS)) == golden
+    assert extract_main_text(make_site(MemoryHistory()).page(urls.GRID)) == golden
 
 
 def test_hostile_names_are_escaped_on_every_page() -> None:
@@ -207,22 +205,22 @@ def test_pass_becomes_stale_as_time_passes() -> None:
     """A release's pass becomes stale once it exceeds the maximum age."""
     held = make_history(make_result("pass", hours=35, modules=("m",)))
     fresh = make_site(held)
-    assert "1 of 1 scenario passed" in extract_main_text(fresh.page(page_url_paths.READINESS))
+    assert "1 of 1 scenario passed" in extract_main_text(fresh.page(urls.READINESS))
     later = Site(
         DataSources(reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW + 2 * HOUR))
     )
-    assert "Stale" in extract_main_text(later.page(page_url_paths.READINESS))
+    assert "Stale" in extract_main_text(later.page(urls.READINESS))
 
 
 @pytest.mark.parametrize(
     "path",
     [
-        page_url_paths.READINESS,
-        page_url_paths.GRID,
-        page_url_paths.COVERAGE,
-        page_url_paths.COMPARE,
-        page_url_paths.GATE,
-        page_url_paths.BINARIES,
+        urls.READINESS,
+        urls.GRID,
+        urls.COVERAGE,
+        urls.COMPARE,
+        urls.GATE,
+        urls.BINARIES,
     ],
 )
 def test_pages_of_empty_history_show_no_pass(path: str) -> None:
@@ -235,7 +233,7 @@ def test_pages_of_empty_history_show_no_pass(path: str) -> None:
 def test_coverage_shows_tested_and_untested_faults() -> None:
     """The coverage page shows when a fault took effect, and lists the fault types that were never tested."""
     held = make_history(make_result("fail", runs=(make_run("fail", faults=("kill",)),), modules=("leadership",)))
-    shown = extract_main_text(make_site(held).page(page_url_paths.COVERAGE))
+    shown = extract_main_text(make_site(held).page(urls.COVERAGE))
     assert "1 of " in shown
     assert "today" in shown
     assert "Fault types never tested" in shown
@@ -246,16 +244,16 @@ def test_inconclusive_run_gives_no_coverage() -> None:
     held = make_history(
         make_result("inconclusive", runs=(make_run("inconclusive", faults=("kill",)),), modules=("leadership",))
     )
-    assert "0 of " in extract_main_text(make_site(held).page(page_url_paths.COVERAGE))
+    assert "0 of " in extract_main_text(make_site(held).page(urls.COVERAGE))
 
 
 def test_the_gate_page_decides_as_the_gate_does() -> None:
     """With a policy, the page shows what blocks the newest build. Without one, it shows no decision."""
     held = make_history(make_result("fail"))
-    shown = extract_main_text(make_site(held, nightly=True).page(page_url_paths.GATE))
+    shown = extract_main_text(make_site(held, nightly=True).page(urls.GATE))
     assert "BLOCKED" in shown
     assert "leader-killed" in shown
-    assert "no decision" in extract_main_text(make_site(held).page(page_url_paths.GATE))
+    assert "no decision" in extract_main_text(make_site(held).page(urls.GATE))
 
 
 def test_altered_log_is_reported() -> None:
@@ -269,7 +267,7 @@ def test_altered_log_is_reported() -> None:
             gate_files=GateFiles(log=lambda: broken),
         )
     )
-    assert "The log was altered" in extract_main_text(held.page(page_url_paths.GATE))
+    assert "The log was altered" in extract_main_text(held.page(urls.GATE))
 
 
 def test_a_run_is_shown_from_its_evidence(tmp_path: Path) -> None:
@@ -280,13 +278,13 @@ def test_a_run_is_shown_from_its_evidence(tmp_path: Path) -> None:
         overview = DatabaseOverview(held.database)
         bare = DataSources(reader=overview, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW))
         whole = Site(replace(bare, evidence=lambda invocation: open_stored_results(held.database, held.store, invocation)))
-        page = whole.page(page_url_paths.run_page(run)) or ""
+        page = whole.page(urls.run_page(run)) or ""
         assert "Timeline" in page
         assert "Try a different limit" in page
-        assert "not available" in (Site(bare).page(page_url_paths.run_page(run)) or "")
+        assert "not available" in (Site(bare).page(urls.run_page(run)) or "")
         for name in held.bundles().values():
             held.store.change({name: None})
-        assert "Timeline" not in (whole.page(page_url_paths.run_page(run)) or "")
+        assert "Timeline" not in (whole.page(urls.run_page(run)) or "")
 
 
 @pytest.mark.parametrize(
@@ -323,12 +321,12 @@ def test_deliveries_are_listed_with_problems_first() -> None:
             deliveries=lambda count: sent[:count],
         )
     )
-    page = held.page(page_url_paths.DELIVERIES) or ""
+    page = held.page(urls.DELIVERIES) or ""
     assert "javascript:" not in page
     assert extract_main_text(page).index("about other") < extract_main_text(page).index("about leader-killed")
     assert "1 delivery needs attention" in extract_main_text(page)
-    assert "about leader-killed" in extract_main_text(held.page(page_url_paths.scenario_page("leader-killed")))
-    assert "about other" not in extract_main_text(held.page(page_url_paths.scenario_page("leader-killed")))
+    assert "about leader-killed" in extract_main_text(held.page(urls.scenario_page("leader-killed")))
+    assert "about other" not in extract_main_text(held.page(urls.scenario_page("leader-killed")))
 
 
 def test_a_cell_shows_the_time_that_decided() -> None:
@@ -386,6 +384,6 @@ def test_unrequired_scenario_is_not_called_blocking() -> None:
     held = make_history(make_result("pass"), make_result("fail", scenario="experiment", invocation="I2"))
     settings = DashboardSettings(project="mesh", policy=make_policy())
     shown = extract_main_text(
-        Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(page_url_paths.READINESS)
+        Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page(urls.READINESS)
     )
     assert ("You can release" in shown, "Blocking" in shown, "not required: does not block" in shown) == (True, False, True)

@@ -9,12 +9,12 @@ from pathlib import Path
 
 from history_builder import TWO_SCENARIOS, evidence_of, open_test_history, write_results_dir
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.history.archive_extraction import open_stored_results
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.history.files.extraction import open_stored_results
+from meshkit_chaos.history.index.overview import DatabaseOverview
 
 
 def test_each_page_allows_its_own_script_by_its_digest(tmp_path: Path) -> None:
@@ -34,7 +34,7 @@ def test_each_page_allows_its_own_script_by_its_digest(tmp_path: Path) -> None:
         )
         run = DatabaseOverview(held.database).invocation(held.invocations()[0].invocation)
         assert run is not None
-        drawn, grid = made.page(page_url_paths.run_page(run[1][0].runs[0].run)) or "", made.page(page_url_paths.GRID) or ""
+        drawn, grid = made.page(urls.run_page(run[1][0].runs[0].run)) or "", made.page(urls.GRID) or ""
     for page in (drawn, grid):
         policy = re.search(r'http-equiv="Content-Security-Policy" content="([^"]*)"', page)
         assert policy is not None

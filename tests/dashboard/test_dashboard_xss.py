@@ -18,23 +18,23 @@ import pytest
 from gate_builders import NOW, SECOND, make_decision, make_history, make_overrides, make_policy, make_result, make_run
 from history_builder import JOURNAL, TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared.runs_in_progress import JournalFollower, RunWatcher, format_server_sent_events
-from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
-from meshkit_chaos.gate.override_data_model import Accepted, Override
-from meshkit_chaos.history.archive_extraction import open_stored_results
-from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.escaping import one_line
+from meshkit_chaos.dashboard.live_runs import JournalFollower, RunWatcher, format_server_sent_events
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.gate.log.audit import GENESIS_HASH, LogEntry, seal_entry
+from meshkit_chaos.gate.overrides.model import Accepted, Override
+from meshkit_chaos.history.files.extraction import open_stored_results
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview
-from meshkit_chaos.json_codec import encode
-from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
-from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
-from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.sparkline import Message
-from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.run_journal.executable_info import BinaryClass, BinaryFacts
+from meshkit_chaos.history.index.overview import DatabaseOverview
+from meshkit_chaos.history.model import PastInvocation, PastScenario, ResultQuery
+from meshkit_chaos.notify.decisions.causes import Cause
+from meshkit_chaos.notify.messages.content import Message
+from meshkit_chaos.notify.model import Delivery, DeliveryState, NotifyAction, Receipt
+from meshkit_chaos.slo.json_codec import encode
+from meshkit_chaos.verdict.journal.executables import BinaryClass, BinaryFacts
+from meshkit_chaos.verdict.model import EnvironmentName, OutcomeName, VerdictName
 from thoroughness import sample_cases
 
 XSS_PAYLOADS: list[str] = json.loads(Path(__file__).with_name("attacks.json").read_text(encoding="utf-8"))

@@ -7,16 +7,16 @@ import re
 import pytest
 from gate_builders import NOW, SECOND, make_decision, make_history, make_policy, make_result, make_run
 
-from meshkit_chaos.bisect.inputs_from_history import find_recorded_failures
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import load_latest_results
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
-from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.bisect.recorded_failures import find_recorded_failures
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.latest import load_latest_results
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.gate.decision.recent_failures import REQUIRED_PASSES
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.verdict.model import VerdictName
 
 COMMITS = ("900d", "bad", "c0ffee")
 POLICY = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: [leader-killed], clusters: [eu-0, eu-1]}]"
@@ -80,8 +80,8 @@ def test_the_pages_name_the_cluster_and_its_last_good_build(clusters: int) -> No
     reader = make_cluster_history(".xx", clusters=clusters)
     sources = DataSources(reader=reader, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW))
     assert [one.verdict for one in load_latest_results(sources)] == ["fail"]
-    for path in (page_url_paths.scenario_page("leader-killed"), page_url_paths.READINESS):
+    for path in (urls.scenario_page("leader-killed"), urls.READINESS):
         assert re.search(
             r"Failed .*cluster eu-0: .*First bad commit bad in eu-0 last good 900d", render_page_text(path, reader)
         )
-    assert f"c0ffee eu-{clusters - 1}" in render_page_text(page_url_paths.GRID, reader)
+    assert f"c0ffee eu-{clusters - 1}" in render_page_text(urls.GRID, reader)

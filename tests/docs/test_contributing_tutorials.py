@@ -14,9 +14,9 @@ from documentation import ROOT, Page
 
 OWNERS_PAGE_PROGRAM = """
 from gate_builders import NOW, make_history, make_result
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
 
 held, settings = make_history(make_result("pass", owner="team-a")), DashboardSettings(project="m")
 print(Site(DataSources(reader=held, settings=settings, clock=ManualClock(wall_ns=NOW))).page("owners.html"))
@@ -34,8 +34,8 @@ from pathlib import Path
 
 from chat_harness import make_action, open_test_sender
 from threaded_server import FaultyHandler, serve_in_thread
-from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
+from meshkit_chaos.notify.routes.loader import load_routing
+from meshkit_chaos.environments.network.loopback_server import HttpResponse
 
 async def taken(request):
     return HttpResponse()

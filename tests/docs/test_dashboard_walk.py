@@ -13,8 +13,7 @@ import pytest
 from documentation import DOCS, Page
 from test_docs_run import run_page_commands
 
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.demo_history.simulated_nights import (
+from meshkit_chaos.authoring.demo_history.simulated_nights import (
     FLAKY_BUILD,
     GRADUAL_CHANGE_BUILD,
     MISSING_NIGHTS,
@@ -26,9 +25,10 @@ from meshkit_chaos.demo_history.simulated_nights import (
     fake_commit_hash,
     list_nights,
 )
-from meshkit_chaos.history.data_model import PastInvocation
-from meshkit_chaos.history.storage_url_opener import open_history
-from meshkit_chaos.notify.outbox import Outbox
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.history.model import PastInvocation
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.notify.outbox.table import Outbox
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(1200)]
 DASHBOARD_GUIDE = Page(DOCS / "dashboard.md")
@@ -107,7 +107,7 @@ def test_guide_names_the_planted_nights(site: Path) -> None:
 def test_every_night_has_a_page_except_missed_ones(site: Path, invocations: tuple[PastInvocation, ...]) -> None:
     """Each nightly run of both branches has one page, and missed nights have none."""
     assert len(invocations) == len(list_nights())
-    assert all((site / page_url_paths.invocation_page(one.invocation)).is_file() for one in invocations)
+    assert all((site / urls.invocation_page(one.invocation)).is_file() for one in invocations)
     commits = {one.subject["commit"] for one in invocations}
     assert commits == {night.commit for night in list_nights()}
     assert not commits & {fake_commit_hash(number) for number in MISSING_NIGHTS}
@@ -115,7 +115,7 @@ def test_every_night_has_a_page_except_missed_ones(site: Path, invocations: tupl
 
 def test_the_grid_marks_gaps_flakes_and_what_was_waived(site: Path) -> None:
     """The grid's newest columns show a missed nightly run, flaky passes and a waived failure."""
-    text = read_page_text(site, page_url_paths.GRID)
+    text = read_page_text(site, urls.GRID)
     assert "did not run" in text
     assert "flaky" in text
     assert text.count("waived") >= 1
@@ -123,7 +123,7 @@ def test_the_grid_marks_gaps_flakes_and_what_was_waived(site: Path) -> None:
 
 def test_the_override_is_in_the_log_and_on_the_gates_page(folder: Path, site: Path) -> None:
     """The gate page shows the decision that the override opened, its ticket, its author and its approver."""
-    text = read_page_text(site, page_url_paths.GATE)
+    text = read_page_text(site, urls.GATE)
     assert "slower-rebalancing" in (folder / "nights" / "chaos-overrides.yaml").read_text(encoding="utf-8")
     assert "5 required scenarios: 4 passed, 1 accepted by override" in text
     assert "MESH-214" in text
@@ -146,6 +146,6 @@ def test_night_with_split_brain_baseline_is_invalid(site: Path, invocations: tup
     """With two leaders before the first fault, nothing is injected and the run is invalid."""
     ((number, scenario),) = SPLIT_BRAINS.items()
     (night,) = [one for one in invocations if one.subject["commit"] == fake_commit_hash(number)]
-    text = read_page_text(site, page_url_paths.invocation_page(night.invocation))
+    text = read_page_text(site, urls.invocation_page(night.invocation))
     assert "Invalid" in text
     assert scenario in text

@@ -16,21 +16,21 @@ import click
 import pytest
 from documentation import DOCS, ROOT, Page, list_doc_pages, load_docs_generator
 
-from meshkit_chaos.authoring.scenario_pack_lookup import find_pack
+from meshkit_chaos.authoring.packs import find_pack
+from meshkit_chaos.base.errors import ChaosError
+from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
 from meshkit_chaos.cli.app import USAGE
-from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.judge.verdict_and_finding_types import DIRTY, FAIL, PASS, UNDECIDED
-from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.pipelines.workflow_file_parser import read_definition
-from meshkit_chaos.project.cluster_list import load_matrix
-from meshkit_chaos.project.loader import load_project
-from meshkit_chaos.promql.supported_subset import AGGREGATIONS, FUNCTIONS
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.scenario_test_loader import load_tests
-from meshkit_chaos.scenario.yaml_file_loaders import LoadResult, load_environment, load_scenarios
+from meshkit_chaos.gate.policy.loader import load_policy
+from meshkit_chaos.notify.routes.loader import load_routing
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import LoadResult, load_environment, load_scenarios
+from meshkit_chaos.scenario.project.clusters import load_matrix
+from meshkit_chaos.scenario.project.loader import load_project
+from meshkit_chaos.scenario.testing.loading import load_tests
+from meshkit_chaos.slo.promql.supported_subset import AGGREGATIONS, FUNCTIONS
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.model import DIRTY, FAIL, PASS, UNDECIDED
 
 PAGES = {page.name: page for page in list_doc_pages()}
 REGISTRY_OR_MACHINE = re.compile(r"localhost|files\.pythonhosted|pypi\.org|simple/|index-url|artifactory", re.IGNORECASE)

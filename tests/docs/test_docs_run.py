@@ -20,7 +20,7 @@ from pathlib import Path
 import pytest
 from documentation import Block, Page, list_doc_pages
 
-from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
+from meshkit_chaos.environments.kinds.process.specs import lab_folder
 
 RUNNABLE_PAGES = [
     page for page in list_doc_pages() if any(block.language == "console" and not block.slow for block in page.blocks())

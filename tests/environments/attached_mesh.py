@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from meshkit_chaos.environments.process_lookup_by_marker import read_process_stat
+from meshkit_chaos.environments.commands.processes import read_process_stat
 
 MEMBER = """
 import os, sys, time

@@ -17,21 +17,21 @@ import pytest
 from attached_mesh import Mesh, wait_for
 
 from command_stopping import stop_command
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.cli import app
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.environment_from_saved_state import open_environment
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.execution.persistent_environment_runs import attach_environment
+from meshkit_chaos.environments.kinds.reopen import open_environment
+from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.faults import Kill, MemberState, Pause, Resume, Start
-from meshkit_chaos.input_files import load_environment_file
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.run.failed_start_detection import detect_start
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.run.engine.restarts import detect_start
+from meshkit_chaos.run.targets.persistent import attach_environment
+from meshkit_chaos.scenario.input_files import load_environment_file
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record
 
 T = TypeVar("T")
 

@@ -14,10 +14,10 @@ from lab_disk import SmallDisk, small_disk
 from test_attached_environment import attach_mesh, read_run_record, run, run_and_close, start
 
 from command_stopping import stop_command
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.cli import app
-from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, Pause, Resume, Start
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 
 @pytest.fixture

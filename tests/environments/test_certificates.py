@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from virtual_runs import parse_test_environment
 
 from meshkit_chaos import conformance as kit
-from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.base.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, ParameterValue

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.environments.kinds.process.member_impairments import MemberContext
-from meshkit_chaos.environments.kinds.process.member_impairments.cgroups import CgroupTree
-from meshkit_chaos.environments.kinds.process.member_impairments.memory_limit import CpuLimitHandler, MemoryLimitHandler
-from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess
-from meshkit_chaos.environments.state_directory import MemberSpec
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.commands.processes import MarkedProcess
+from meshkit_chaos.environments.kinds.process.impairments import MemberContext
+from meshkit_chaos.environments.kinds.process.impairments.cgroups import CgroupTree
+from meshkit_chaos.environments.kinds.process.impairments.limits import CpuLimitHandler, MemoryLimitHandler
+from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.faults import CpuLimit, MemoryLimit
 
 MARKER = "01ARZ3NDEKTSV4RRFFQ69G5FAV"

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
-from meshkit_chaos.environments.http_tcp_command_checks import run_redacted_check
-from meshkit_chaos.environments.secret_resolution import Secrets
+from meshkit_chaos.environments.members.checks import run_redacted_check
+from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.slo import CommandCheck, Duration
 
 

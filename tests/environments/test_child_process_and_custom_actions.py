@@ -11,12 +11,12 @@ import pytest
 from virtual_runs import parse_test_environment, parse_test_scenarios, scenario_file_text, scenario_text
 
 from meshkit_chaos import conformance as kit
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.base.errors import ChaosError
+from meshkit_chaos.environments.commands.allowlist import build_allowlist, environment_commands
+from meshkit_chaos.environments.commands.processes import MarkedProcess, read_argv
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, read_argv
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import CATALOGUE, Aim, LeverCall, ParameterValue
 from meshkit_chaos.slo import Duration
 
@@ -174,7 +174,7 @@ def test_revert_restarts_member_if_child_is_not_restarted(
     deployed: Callable[[str, Work], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """If no supervisor restarts the killed child process, the revert restarts the whole member."""
-    monkeypatch.setattr("meshkit_chaos.environments.actions.child_process_signals._RESTART_TIMEOUT", Duration.parse("100ms"))
+    monkeypatch.setattr("meshkit_chaos.environments.actions.child_processes._RESTART_TIMEOUT", Duration.parse("100ms"))
     aim = make_aim(arguments="sleep 300")
     fault = CATALOGUE["kill"].given(aim.parameters)
 

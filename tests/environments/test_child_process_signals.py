@@ -11,9 +11,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from meshkit_chaos.environments.actions.child_process_signals import ProcessHitHandler
+from meshkit_chaos.environments.actions.child_processes import ProcessHitHandler
 from meshkit_chaos.environments.actions.process_table import LocalProcessTable
-from meshkit_chaos.environments.process_lookup_by_marker import MarkedProcess, read_process_stat
+from meshkit_chaos.environments.commands.processes import MarkedProcess, read_process_stat
 from meshkit_chaos.faults import ProcessHit
 
 LIKE_SU = """
@@ -32,7 +32,7 @@ os.execvp("sh", ["worker", "-c", "echo $$; read line"])
 @pytest.mark.parametrize("action", ["pause", "kill"])
 def test_a_parent_that_stops_with_its_child_is_resumed(tmp_path, monkeypatch, action, depth):
     """Each parent exits after its child, which it can do only if it was resumed. A kill needs no revert for that."""
-    monkeypatch.setattr("meshkit_chaos.environments.actions.child_process_signals._STOP_PROPAGATION_S", 1)
+    monkeypatch.setattr("meshkit_chaos.environments.actions.child_processes._STOP_PROPAGATION_S", 1)
     command = [sys.executable, "-c", LIKE_SU, str(depth)]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True) as main:
         pids = [int(main.stdout.readline()) for _ in range(depth + 1)]

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.environments.kinds.process.clocks.faketime_compatibility_check import faketime_incompatibility
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
-from meshkit_chaos.environments.kinds.process.member_spec_resolution import find_binary, lab_folder
+from meshkit_chaos.environments.kinds.process.clocks.compatibility import faketime_incompatibility
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.specs import find_binary, lab_folder
 
 ENVIRONMENT = """\
 version: 1

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from lab_disk import small_disk
 
-from meshkit_chaos.environments.kinds.process.clocks.faketime_offset_file import ClockFile, ClockShift
+from meshkit_chaos.environments.kinds.process.clocks.libfaketime import ClockFile, ClockShift
 from meshkit_chaos.faults import MovedClock
 
 SECOND = 10**9

@@ -11,17 +11,17 @@ from urllib.parse import quote
 import pytest
 from in_process_cli import command
 
-from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import learn_objects
-from meshkit_chaos.environments.secret_redaction_and_scan import build_event_redactor, find_leaks
-from meshkit_chaos.environments.secret_resolution import build_redactor, load_credentials, save_credentials
-from meshkit_chaos.environments.template_substitution import with_variables
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.recorded_credentials import restore_environment
-from meshkit_chaos.input_files import load_environment_file
-from meshkit_chaos.redaction.credentials import format_command, is_credential_name
-from meshkit_chaos.redaction.redactor import Redactor
-from meshkit_chaos.redaction.settings import comparable
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.base.redaction.credentials import format_command, is_credential_name
+from meshkit_chaos.base.redaction.redactor import Redactor
+from meshkit_chaos.base.redaction.settings import comparable
+from meshkit_chaos.environments.kinds.kubernetes.manifests import learn_objects
+from meshkit_chaos.environments.secrets.resolution import build_redactor, load_credentials, save_credentials
+from meshkit_chaos.environments.secrets.scan import build_event_redactor, find_leaks
+from meshkit_chaos.environments.templates import with_variables
+from meshkit_chaos.run.rollback.credentials import restore_environment
+from meshkit_chaos.scenario.input_files import load_environment_file
+from meshkit_chaos.verdict.journal import events as ev
 
 ENVIRONMENT = """version: 1
 name: shop

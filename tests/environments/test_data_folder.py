@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.kinds.process.directory import create_data_folder, remove_data_folder
 
 KILLED_WHILE_REMOVING = """
 import os, signal, sys
 from pathlib import Path
-from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder
+from meshkit_chaos.environments.kinds.process.directory import create_data_folder, remove_data_folder
 
 def kill_me_at(number):
     seen = 0

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 from test_process_members import run  # noqa: F401  # a fixture
 
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.membership_api_client import drain
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.members.membership import drain
 from meshkit_chaos.faults import Start, Stop
-from meshkit_chaos.scenario.environment_file_model import DrainSettings
+from meshkit_chaos.scenario.environment.model import DrainSettings
 from meshkit_chaos.slo import Check, CheckResult, Duration, HttpCheck
 
 Run = Callable[..., object]

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from in_process_cli import command
 
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.environments.state_directory import Quarantine, save_quarantine
+from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.state import Quarantine, save_quarantine
 
 MESH = """version: 1
 name: lab

@@ -6,13 +6,13 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from in_process_cli import command
 
+from meshkit_chaos.base.errors import CannotRun, EnvironmentBusy
 from meshkit_chaos.environments.kinds.attached.driver import DRIVER
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.environments.state_directory import Quarantine, hold_lease, load_quarantine, save_quarantine
-from meshkit_chaos.errors import CannotRun, EnvironmentBusy
-from meshkit_chaos.execution.environment_ids import registered_system
-from meshkit_chaos.execution.persistent_environment_runs import attach_environment
-from meshkit_chaos.input_files import load_environment_file
+from meshkit_chaos.environments.registry import environment_folder
+from meshkit_chaos.environments.state import Quarantine, hold_lease, load_quarantine, save_quarantine
+from meshkit_chaos.run.targets.identity import registered_system
+from meshkit_chaos.run.targets.persistent import attach_environment
+from meshkit_chaos.scenario.input_files import load_environment_file
 from meshkit_chaos.slo import Duration
 
 STAGING = """

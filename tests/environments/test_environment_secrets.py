@@ -15,18 +15,18 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.environments.secret_redaction_and_scan import build_event_redactor, find_leaks
-from meshkit_chaos.environments.secret_resolution import (
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.base.redaction.redactor import DeclaredSecrets, Redactor
+from meshkit_chaos.environments.commands.subprocess import describe_last_output
+from meshkit_chaos.environments.secrets.resolution import (
     MIN_SECRET_LENGTH,
     Secrets,
     read_secret,
     with_absolute_paths,
 )
-from meshkit_chaos.environments.subprocess_with_timeout import describe_last_output
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.redaction.redactor import DeclaredSecrets, Redactor
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription, SecretSource
+from meshkit_chaos.environments.secrets.scan import build_event_redactor, find_leaks
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, MemberDescription, SecretSource
+from meshkit_chaos.verdict.journal import events as ev
 from thoroughness import examples
 
 VALUES = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=MIN_SECRET_LENGTH, max_size=40).filter(

@@ -13,11 +13,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.environments import state_directory as env_state
-from meshkit_chaos.environments.kinds.process.member_spec_resolution import free_ports, resolve_members
-from meshkit_chaos.environments.member_log_collection import collect_logs
-from meshkit_chaos.environments.persistent_registry import environment_folder, list_environment_ids
-from meshkit_chaos.environments.state_directory import (
+from meshkit_chaos.base.errors import EnvironmentBusy, EnvironmentProblem, UsageError
+from meshkit_chaos.base.redaction.redactor import Redactor
+from meshkit_chaos.environments import state as env_state
+from meshkit_chaos.environments.kinds.process.specs import free_ports, resolve_members
+from meshkit_chaos.environments.members.logs import collect_logs
+from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
+from meshkit_chaos.environments.state import (
     EnvironmentState,
     MemberSpec,
     Quarantine,
@@ -28,11 +30,9 @@ from meshkit_chaos.environments.state_directory import (
     save_state,
     take_lease,
 )
-from meshkit_chaos.environments.template_substitution import merged_vars, render, render_check
-from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem, UsageError
-from meshkit_chaos.redaction.redactor import Redactor
-from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
+from meshkit_chaos.environments.templates import merged_vars, render, render_check
 from meshkit_chaos.slo import CommandCheck, HttpCheck, TcpCheck
+from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
 
 LAB = """
 version: 1

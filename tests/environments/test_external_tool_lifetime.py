@@ -9,7 +9,7 @@ import pytest
 
 CALLER = """
 import asyncio, os, signal, sys
-from meshkit_chaos.environments.external_tool_runner import capture_output
+from meshkit_chaos.environments.commands.tools import capture_output
 signal.signal(signal.SIGINT, signal.default_int_handler)
 script, pipe, must_finish = sys.argv[1:]
 argv = ["sh", "-c", f'read line; ({script}) > "$0" & wait', pipe]

@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from meshkit_chaos.environments.kinds.process.member_impairments.stored_data_faults import damage_file
+from meshkit_chaos.environments.kinds.process.impairments.stored_data import damage_file
 from meshkit_chaos.faults import CATALOGUE, Aim
-from meshkit_chaos.faults.member_impairment_types import FileDamage
+from meshkit_chaos.faults.conditions import FileDamage
 
 KINDS = ("truncate", "flip-bits", "delete")
 

@@ -10,7 +10,7 @@ import pytest
 RUNNER = """
 import asyncio, os, sys
 from pathlib import Path
-from meshkit_chaos.environments.subprocess_with_timeout import HOST_LOCATION, Ledger, start_interactive
+from meshkit_chaos.environments.commands.subprocess import HOST_LOCATION, Ledger, start_interactive
 
 async def main():
     options = dict(what="client", env={}, folder=Path(), ledger=Ledger(folder=Path(), required=True), reach=HOST_LOCATION)

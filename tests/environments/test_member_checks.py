@@ -14,9 +14,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.environments.http_tcp_command_checks import run_check, run_redacted_check
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.network.member_http_clients import member_client
+from meshkit_chaos.environments.members.checks import run_check, run_redacted_check
+from meshkit_chaos.environments.network.http_clients import member_client
+from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 from meshkit_chaos.slo.json_path import value_at
 

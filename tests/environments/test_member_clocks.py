@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.base.clock import SystemClock, ulid
 from meshkit_chaos.environments.fingerprints import diff_fingerprints
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
 from meshkit_chaos.faults import CATALOGUE, Aim, Impose, Kill, LeverCall, Lift, MovedClock, Start
 from meshkit_chaos.slo import Duration
 

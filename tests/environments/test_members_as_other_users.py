@@ -15,13 +15,13 @@ from typing import TypeVar
 import pytest
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import process_lookup_by_marker
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.commands import processes
+from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.loop_mounted_disk import disks_unavailable_reason
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
-from meshkit_chaos.environments.kinds.process.run_as_user_lookup import account_to_switch_to, user_switch_unavailable_reason
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.users import account_to_switch_to, user_switch_unavailable_reason
 from meshkit_chaos.faults import Impose, Kill, MovedClock, Pause, Resume, Start, Stop
 from meshkit_chaos.slo import Duration
 
@@ -63,7 +63,7 @@ def run_deployed(tmp_path: Path, work: Callable[[ProcessEnvironment], Awaitable[
             left = await environment.teardown()
             await environment.close()
             assert left == ()
-            assert process_lookup_by_marker.find_marked(environment.marker) == ()
+            assert processes.find_marked(environment.marker) == ()
 
     result = asyncio.run(whole())
     assert not Path(environment.data_folder).exists()
@@ -85,7 +85,7 @@ def test_dedicated_disk_is_owned_by_the_user(tmp_path: Path) -> None:
 
 def owner_of(environment: ProcessEnvironment, member: str) -> str:
     """Return the user that the member's main process runs as."""
-    (pid,) = {process.pid for process in process_lookup_by_marker.find_marked(environment.marker) if process.member == member}
+    (pid,) = {process.pid for process in processes.find_marked(environment.marker) if process.member == member}
     return pwd.getpwuid(Path(f"/proc/{pid}").stat().st_uid).pw_name
 
 
@@ -222,7 +222,7 @@ def test_clock_fault_works_for_another_user(tmp_path: Path) -> None:
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(Impose(member="node-1", condition=condition, layer="it", lasting=Duration(10**9)))
         assert wait_for_clock_lag(Path(environment.data_folder) / "node-1" / "told") == pytest.approx(86400, abs=5)
-        (main, *_) = process_lookup_by_marker.find_marked(environment.marker)
+        (main, *_) = processes.find_marked(environment.marker)
         assert "/dev/shm/meshkit-chaos-" in (maps := read_memory_maps(main.pid))
         assert "/dev/shm/faketime" not in maps, "it could not open what is removed afterwards, and made its own"
 

@@ -12,11 +12,11 @@ from typing import Any
 import httpx2
 import pytest
 
-from meshkit_chaos.environments.membership_api_client import MembershipClient
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.virtual_time import VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.scenario.environment_file_model import MembershipCall, MembershipDescription, MembershipList
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.environments.members.membership import MembershipClient
+from meshkit_chaos.environments.secrets.resolution import Secrets
+from meshkit_chaos.scenario.environment.model import MembershipCall, MembershipDescription, MembershipList
 from meshkit_chaos.slo import Duration
 
 MEMBERSHIP = MembershipDescription(

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.kinds.process import loop_mounted_disk as disks
-from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder
-from meshkit_chaos.environments.kinds.process.member_impairments.stored_data_faults import StoredDataFaults, damage_file
-from meshkit_chaos.environments.state_directory import MemberSpec
+from meshkit_chaos.environments.kinds.process import disk as disks
+from meshkit_chaos.environments.kinds.process.directory import create_data_folder, remove_data_folder
+from meshkit_chaos.environments.kinds.process.impairments.stored_data import StoredDataFaults, damage_file
+from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.faults import Impose
-from meshkit_chaos.faults.member_impairment_types import Figure, FileDamage, PowerLoss
+from meshkit_chaos.faults.conditions import Figure, FileDamage, PowerLoss
 from meshkit_chaos.slo import Duration
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(disks.disks_unavailable_reason()), reason="needs loop devices")]

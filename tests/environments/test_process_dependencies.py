@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import process_lookup_by_marker
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.environments.commands import processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.member_log_collection import collect_logs
+from meshkit_chaos.environments.members.logs import collect_logs
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
-from meshkit_chaos.run_journal.events import LogCollected
+from meshkit_chaos.verdict.journal.events import LogCollected
 
 STORE = """import pathlib, socket, sys, time
 time.sleep(0.2)
@@ -90,6 +90,6 @@ def test_dependency_starts_first_and_is_managed_like_a_member(
             left = await environment.teardown()
             await environment.close()
             assert left == ()
-            assert process_lookup_by_marker.find_marked(environment.marker) == ()
+            assert processes.find_marked(environment.marker) == ()
 
     asyncio.run(whole())

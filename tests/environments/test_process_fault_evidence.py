@@ -15,18 +15,18 @@ from pathlib import Path
 import pytest
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.environments.commands.allowlist import build_allowlist, environment_commands
+from meshkit_chaos.environments.commands.processes import kill_all
 from meshkit_chaos.environments.fingerprints import diff_fingerprints
-from meshkit_chaos.environments.http_tcp_command_checks import reconnect_unless_member, run_check
 from meshkit_chaos.environments.kinds.process.driver import ProcessDriver
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
-from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables
-from meshkit_chaos.environments.process_lookup_by_marker import kill_all
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.launcher import marker_variables
+from meshkit_chaos.environments.members.checks import reconnect_unless_member, run_check
+from meshkit_chaos.environments.network.http_clients import member_client
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES, Aim, Kill, ParameterValue, Pause, Start
-from meshkit_chaos.faults.effect_evidence import InjectionProof
-from meshkit_chaos.network.member_http_clients import member_client
+from meshkit_chaos.faults.evidence import InjectionProof
 from meshkit_chaos.slo import Duration, HttpCheck, TcpCheck
 
 PYTHON = [sys.executable, "-IS", "-c"]

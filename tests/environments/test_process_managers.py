@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.execution.persistent_environment_runs import attach_environment
+from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Pause, Resume, Start, Stop
-from meshkit_chaos.input_files import load_environment_file
+from meshkit_chaos.run.targets.persistent import attach_environment
+from meshkit_chaos.scenario.input_files import load_environment_file
 from meshkit_chaos.slo import Duration
 
 CALLS = (Kill("a"), Start("a"), Pause("a"), Resume("a"), Stop("a"), Start("a"))

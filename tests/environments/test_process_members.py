@@ -17,11 +17,11 @@ from typing import TypeVar
 import pytest
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import process_lookup_by_marker
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.commands import processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_spec_resolution import find_binary
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.kinds.process.specs import find_binary
 from meshkit_chaos.faults import Kill, Pause, Resume, Start, Stop
 
 T = TypeVar("T")
@@ -60,7 +60,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., object
                 left = await environment.teardown()
                 await environment.close()
                 assert left == ()
-                assert process_lookup_by_marker.find_marked(environment.marker) == ()
+                assert processes.find_marked(environment.marker) == ()
 
         return asyncio.run(whole())
 
@@ -114,7 +114,7 @@ def test_starting_a_running_member_adds_no_process(run: Run) -> None:
 
     async def work(environment: ProcessEnvironment) -> None:
         await environment.pull(Start("node-1"))
-        members = [one.member for one in process_lookup_by_marker.find_marked(environment.marker)]
+        members = [one.member for one in processes.find_marked(environment.marker)]
         assert sorted(members) == ["node-1", "node-2"]
 
     run(work)
@@ -126,13 +126,13 @@ def test_child_processes_are_paused_and_killed_with_member(run: Run) -> None:
 
     async def work(environment: ProcessEnvironment) -> None:
         async with asyncio.timeout(5):
-            while len([one for one in process_lookup_by_marker.find_marked(environment.marker) if one.member == "node-1"]) < 3:  # noqa: ASYNC110  # no event to await
+            while len([one for one in processes.find_marked(environment.marker) if one.member == "node-1"]) < 3:  # noqa: ASYNC110  # no event to await
                 await asyncio.sleep(0.005)
         await environment.pull(Pause("node-1"))
-        assert all(one.stopped for one in process_lookup_by_marker.find_marked(environment.marker) if one.member == "node-1")
+        assert all(one.stopped for one in processes.find_marked(environment.marker) if one.member == "node-1")
         await environment.pull(Kill("node-1"))
-        assert not [one for one in process_lookup_by_marker.find_marked(environment.marker) if one.member == "node-1"]
-        assert [one for one in process_lookup_by_marker.find_marked(environment.marker) if one.member == "node-2"]
+        assert not [one for one in processes.find_marked(environment.marker) if one.member == "node-1"]
+        assert [one for one in processes.find_marked(environment.marker) if one.member == "node-2"]
 
     run(work, text)
 
@@ -155,10 +155,10 @@ def test_loaded_environment_controls_the_same_members(run: Run, tmp_path: Path) 
 def test_reused_pid_is_never_signalled() -> None:
     """A process with the expected pid but a different start time gets no signal."""
     with subprocess.Popen(["sleep", "60"]) as bystander:
-        stat = process_lookup_by_marker.read_process_stat(bystander.pid)
+        stat = processes.read_process_stat(bystander.pid)
         assert stat is not None
-        meant = process_lookup_by_marker.MarkedProcess(pid=bystander.pid, started=stat[1] - 1, state="S", member="node-1")
-        assert process_lookup_by_marker.signal_process(meant, signal.SIGKILL) is False
+        meant = processes.MarkedProcess(pid=bystander.pid, started=stat[1] - 1, state="S", member="node-1")
+        assert processes.signal_process(meant, signal.SIGKILL) is False
         assert bystander.poll() is None
         bystander.kill()
 
@@ -167,23 +167,23 @@ def test_signalling_an_exited_process_is_not_an_error() -> None:
     """Signalling a process that has exited does nothing and returns False."""
     with subprocess.Popen(["true"]) as ended:
         ended.wait()
-    gone = process_lookup_by_marker.MarkedProcess(pid=ended.pid, started=1, state="S", member="node-1")
-    assert process_lookup_by_marker.signal_process(gone, signal.SIGKILL) is False
+    gone = processes.MarkedProcess(pid=ended.pid, started=1, state="S", member="node-1")
+    assert processes.signal_process(gone, signal.SIGKILL) is False
 
 
 def test_similar_markers_do_not_match() -> None:
     """A process is not matched if its marker is longer or shorter than ours, or appears in another variable."""
     marker = ulid(SystemClock())
     environments = (
-        {process_lookup_by_marker.MARKER_VARIABLE: marker + "0"},
-        {process_lookup_by_marker.MARKER_VARIABLE: marker[:-1]},
-        {"NOTE": f"{process_lookup_by_marker.MARKER_VARIABLE}={marker}"},
-        {f"X{process_lookup_by_marker.MARKER_VARIABLE}": marker},
+        {processes.MARKER_VARIABLE: marker + "0"},
+        {processes.MARKER_VARIABLE: marker[:-1]},
+        {"NOTE": f"{processes.MARKER_VARIABLE}={marker}"},
+        {f"X{processes.MARKER_VARIABLE}": marker},
     )
     others = [subprocess.Popen(["/bin/sleep", "60"], env=variables) for variables in environments]
     try:
-        assert process_lookup_by_marker.find_marked(marker) == ()
-        assert process_lookup_by_marker.kill_all(marker, within_s=0.2) == ()
+        assert processes.find_marked(marker) == ()
+        assert processes.kill_all(marker, within_s=0.2) == ()
         assert all(other.poll() is None for other in others)
     finally:
         for other in others:
@@ -193,11 +193,11 @@ def test_similar_markers_do_not_match() -> None:
 
 def test_process_stat_gives_state_and_start_time() -> None:
     """The state and start time of a running process are read from /proc, and a missing pid gives None."""
-    stat = process_lookup_by_marker.read_process_stat(os.getpid())
+    stat = processes.read_process_stat(os.getpid())
     assert stat is not None
     assert stat[0] in "RS"
     assert stat[1] > 0
-    assert process_lookup_by_marker.read_process_stat(2**22 + 1) is None
+    assert processes.read_process_stat(2**22 + 1) is None
 
 
 def test_binary_in_sbin_is_found_without_path(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -277,7 +277,7 @@ def test_members_inherit_only_essential_variables(run: Run, monkeypatch: pytest.
     monkeypatch.setenv("SOMEBODYS_TOKEN", "s3cret")
 
     async def work(environment: ProcessEnvironment) -> None:
-        member = process_lookup_by_marker.find_marked(environment.marker)[0]
+        member = processes.find_marked(environment.marker)[0]
         variables = read_environ(member.pid)
         assert b"SOMEBODYS_TOKEN" not in variables
         assert b"PATH=" in variables
@@ -291,11 +291,11 @@ def test_shared_binary_is_hashed_once(tmp_path: Path) -> None:
     shutil.copy2("/bin/sleep", copied)
     running = [subprocess.Popen([copied, "30"]) for _ in range(2)]
     try:
-        first = process_lookup_by_marker.binary_digest(running[0].pid)
-        known = dict(process_lookup_by_marker._DIGESTS)
+        first = processes.binary_digest(running[0].pid)
+        known = dict(processes._DIGESTS)
         assert first == hashlib.sha256(copied.read_bytes()).hexdigest()
-        assert process_lookup_by_marker.binary_digest(running[1].pid) == first
-        assert known == process_lookup_by_marker._DIGESTS
+        assert processes.binary_digest(running[1].pid) == first
+        assert known == processes._DIGESTS
     finally:
         for process in running:
             process.kill()
@@ -312,7 +312,7 @@ def test_binaries_are_not_hashed_on_the_event_loop(run, monkeypatch, method):
         return file_digest(*arguments)
 
     async def work(environment):
-        monkeypatch.setattr(process_lookup_by_marker, "_DIGESTS", {})
+        monkeypatch.setattr(processes, "_DIGESTS", {})
         monkeypatch.setattr(hashlib, "file_digest", note_thread)
         await getattr(environment, method)()
         assert [thread is threading.current_thread() for thread in threads] == [False]
@@ -345,7 +345,7 @@ def wait_until_erased(environment: ProcessEnvironment) -> int:
     for _ in range(400):
         if log.exists() and "erased" in log.read_text(encoding="utf-8"):
             (child,) = environment._processes.spawned.values()
-            assert process_lookup_by_marker.MARKER_VARIABLE.encode() not in Path(f"/proc/{child.pid}/environ").read_bytes()
+            assert processes.MARKER_VARIABLE.encode() not in Path(f"/proc/{child.pid}/environ").read_bytes()
             return child.pid
         time.sleep(0.01)
     raise AssertionError(log.read_text(encoding="utf-8"))
@@ -370,13 +370,11 @@ def test_member_without_environ_is_found_by_its_log(run: Callable[..., object]) 
 
     async def work(environment: ProcessEnvironment) -> None:
         pid = wait_until_erased(environment)
-        (found,) = process_lookup_by_marker.find_marked(environment.marker)
+        (found,) = processes.find_marked(environment.marker)
         assert (found.pid, found.member) == (pid, "node-1")
-        assert process_lookup_by_marker.find_marked(ulid(SystemClock())) == ()
-        assert process_lookup_by_marker.kill_all(environment.marker, within_s=2) == ()
-        assert (
-            process_lookup_by_marker.read_process_stat(pid) is None or process_lookup_by_marker.read_process_stat(pid)[0] == "Z"
-        )  # type: ignore[index]  # checked for None on this line
+        assert processes.find_marked(ulid(SystemClock())) == ()
+        assert processes.kill_all(environment.marker, within_s=2) == ()
+        assert processes.read_process_stat(pid) is None or processes.read_process_stat(pid)[0] == "Z"  # type: ignore[index]  # checked for None on this line
 
     run(work, erasing_environment_yaml())
 
@@ -485,7 +483,7 @@ def test_sigterm_goes_only_to_the_main_process(run: Run, how: str) -> None:
         kept.hardlink_to(log)
         await (environment.pull(Stop("node-1")) if how == "stop" else environment.teardown())
         assert kept.read_text().splitlines() == ["main: ready", "main: asked to end"]
-        assert process_lookup_by_marker.find_marked(environment.marker) == ()
+        assert processes.find_marked(environment.marker) == ()
 
     run(work, MAIN_AND_WORKER)
 

@@ -16,15 +16,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.environments.commands.processes import find_marked
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
-from meshkit_chaos.environments.kinds.process.member_impairments.descriptor_limit import (
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.impairments.descriptor_limit import (
     count_free_descriptors,
     limit_with_headroom,
 )
-from meshkit_chaos.environments.kinds.process.member_impairments.full_disk import allocate_all_but
-from meshkit_chaos.environments.process_lookup_by_marker import find_marked
+from meshkit_chaos.environments.kinds.process.impairments.full_disk import allocate_all_but
 from meshkit_chaos.faults import CATALOGUE, Aim, ConditionName, Kill, ParameterValue, Start
 from meshkit_chaos.slo import Duration
 

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.secret_resolution import read_secret
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
-from meshkit_chaos.scenario.environment_file_model import SecretSource
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.sampling.servers.requests import SourceSecrets
+from meshkit_chaos.environments.secrets.resolution import read_secret
+from meshkit_chaos.scenario.environment.model import SecretSource
+from meshkit_chaos.scenario.environment.settings import SecretRef
 
 
 def read_for_environment():

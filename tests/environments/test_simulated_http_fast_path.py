@@ -9,7 +9,7 @@ import pytest
 from virtual_runs import ENVIRONMENT, parse_test_environment
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 
 ResponseParts = tuple[int, dict[str, str], bytes]
 

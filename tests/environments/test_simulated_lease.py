@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from virtual_runs import ENVIRONMENT, parse_test_environment
 
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.faults import Kill, LeverCall, Pause, Resume, Start, Stop
 from thoroughness import examples
 

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from msgspec import structs
 from virtual_runs import ENVIRONMENT, parse_test_environment
 
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.faults import Kill, LeverCall, LinkPolicy, PacketCounts, Pause, Resume, Shape, Start, Unshape
 from meshkit_chaos.slo import Duration, Ratio
 from thoroughness import examples

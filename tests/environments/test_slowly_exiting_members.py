@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.environments.commands.processes import find_marked
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
-from meshkit_chaos.environments.process_lookup_by_marker import find_marked
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
 from meshkit_chaos.faults import CATALOGUE, Aim, Kill, Start, Stop
 from meshkit_chaos.slo import Duration
 

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from meshkit_chaos.environments.kinds.process.startup_order import StartSteps, start_in_order
-from meshkit_chaos.environments.state_directory import MemberSpec
-from meshkit_chaos.environments.virtual_time import VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.process.startup import StartSteps, start_in_order
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.environments.state import MemberSpec
 from meshkit_chaos.slo import Duration
 
 

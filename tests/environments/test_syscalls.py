@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from meshkit_chaos.environments.process_lookup_by_marker import memfd_create, pidfd_open, pidfd_send_signal
+from meshkit_chaos.environments.commands.processes import memfd_create, pidfd_open, pidfd_send_signal
 
 
 def test_pidfd_signals_a_process_until_it_exits() -> None:

@@ -7,8 +7,8 @@ import os
 
 import pytest
 
-from meshkit_chaos.environments.external_tool_runner import capture_output
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.commands.tools import capture_output
 
 
 @pytest.mark.parametrize(

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import process_lookup_by_marker
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.commands import processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, LeverCall, Pause, Start
 
 UNDUMPABLE = (
@@ -116,7 +116,7 @@ def test_uninspectable_member_is_not_reported_as_down(hidden: Callable[[Work], N
     """If a running member's marker cannot be read, observation raises an error that names the member."""
 
     async def work(environment: ProcessEnvironment) -> None:
-        assert {one.member for one in process_lookup_by_marker.find_marked(environment.marker)} == {"node-1"}
+        assert {one.member for one in processes.find_marked(environment.marker)} == {"node-1"}
         with pytest.raises(
             EnvironmentProblem, match=rf"node-2 is running \(pid {pid_of(environment, 'node-2')}\).*cannot inspect its process"
         ):
@@ -134,7 +134,7 @@ def test_actions_fail_on_an_uninspectable_member(hidden: Callable[[Work], None],
         with pytest.raises(EnvironmentProblem, match="node-2 is running"):
             await environment.pull(call)
         assert pid_of(environment, "node-2") == before
-        assert process_lookup_by_marker.read_process_stat(before) is not None
+        assert processes.read_process_stat(before) is not None
 
     hidden(work)
 
@@ -149,7 +149,7 @@ def test_another_process_finds_the_uninspectable_member(hidden: Callable[[Work],
         pid = pid_of(environment, "node-2")
         assert await other.teardown() == ()
         await other.close()
-        stat = process_lookup_by_marker.read_process_stat(pid)
+        stat = processes.read_process_stat(pid)
         assert stat is None or stat[0] == "Z"
 
     hidden(work)

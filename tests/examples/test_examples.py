@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = pytest.mark.slow  # runs whole examples
 

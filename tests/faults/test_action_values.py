@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from meshkit_chaos.faults import Kill, LeverCall, LinkPolicy, MemberState, PacketCounts, Shape, Unshape, lever_name
-from meshkit_chaos.json_codec import convert, decode, encode, to_plain_data
 from meshkit_chaos.slo import Duration, Ratio
+from meshkit_chaos.slo.json_codec import convert, decode, encode, to_plain_data
 
 LOSSY = LinkPolicy(
     delay=Duration.parse("40ms"), jitter=Duration.parse("5ms"), loss=Ratio(0.25), loss_burst=3, only="udp", seed=7

@@ -18,7 +18,7 @@ from meshkit_chaos.faults import (
     lever_name,
     parse_rate,
 )
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.scenario.loading import load_scenarios
 from meshkit_chaos.slo import Duration
 
 FIVE_MEMBERS = ("a", "b", "c", "d", "e")

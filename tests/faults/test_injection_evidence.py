@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState, PacketCounts, ParameterValue, Reading
-from meshkit_chaos.faults.effect_evidence import InjectionProof
-from meshkit_chaos.faults.member_impairment_types import Figure
-from meshkit_chaos.run.active_injections import ActiveInjections
+from meshkit_chaos.faults.conditions import Figure
+from meshkit_chaos.faults.evidence import InjectionProof
+from meshkit_chaos.run.engine.injections import ActiveInjections
 
 SECOND = 10**9
 UP = MemberState(up=True, paused=False, identity="first")

@@ -14,15 +14,15 @@ from collections.abc import Callable
 import atheris
 
 with atheris.instrument_imports(include=["meshkit_chaos"]):
-    from meshkit_chaos.errors import JournalDamaged
-    from meshkit_chaos.judge.run_evaluation import judge
-    from meshkit_chaos.metric_collection.exposition_parser import MetricFilter, parse_page
-    from meshkit_chaos.promql import PromQLError
-    from meshkit_chaos.promql import parse as parse_query
-    from meshkit_chaos.run_journal.append_only_file_io import parse_lines
-    from meshkit_chaos.run_journal.completed_run_data import Record
-    from meshkit_chaos.run_journal.sample_block_codec import decode_block
-    from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+    from meshkit_chaos.base.errors import JournalDamaged
+    from meshkit_chaos.environments.sampling.scrape.parser import MetricFilter, parse_page
+    from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+    from meshkit_chaos.slo.promql import PromQLError
+    from meshkit_chaos.slo.promql import parse as parse_query
+    from meshkit_chaos.verdict.evaluation import judge
+    from meshkit_chaos.verdict.journal.files import parse_lines
+    from meshkit_chaos.verdict.journal.record import Record
+    from meshkit_chaos.verdict.journal.sample_codec import decode_block
 
 
 def fuzz_yaml_files(data: bytes) -> None:

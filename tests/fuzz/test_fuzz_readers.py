@@ -16,22 +16,22 @@ from fuzz_mutations import MAX_MEMORY_GROWTH_MB, limit_cpu_time, mutate_bytes, m
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.errors import JournalDamaged
-from meshkit_chaos.json_codec import encode_pretty
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.metric_collection.exposition_parser import MetricFilter, ParsedPage, parse_page
-from meshkit_chaos.metric_collection.grafana_frames import UnusableResponse, parse_frames
-from meshkit_chaos.metric_collection.metrics_server_interface import FetchResult, RequestFailure, ServerInfo, SourceWindow
-from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi
-from meshkit_chaos.promql import PromQLError
-from meshkit_chaos.promql import parse as parse_query
-from meshkit_chaos.run.watchdog_main import earliest_deadline
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, SAMPLES, parse_lines
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, outstanding_faults
-from meshkit_chaos.run_journal.sample_block_codec import Block, decode_block
-from meshkit_chaos.run_journal.stored_run_reader import read_record
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.base.errors import JournalDamaged
+from meshkit_chaos.environments.sampling.scrape.parser import MetricFilter, ParsedPage, parse_page
+from meshkit_chaos.environments.sampling.servers.grafana import UnusableResponse, parse_frames
+from meshkit_chaos.environments.sampling.servers.interface import FetchResult, RequestFailure, ServerInfo, SourceWindow
+from meshkit_chaos.environments.sampling.servers.prometheus import PrometheusApi
+from meshkit_chaos.run.rollback.watchdog import earliest_deadline
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.slo.json_codec import encode_pretty
+from meshkit_chaos.slo.promql import PromQLError
+from meshkit_chaos.slo.promql import parse as parse_query
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import JOURNAL, SAMPLES, parse_lines
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record, fault_windows, outstanding_faults
+from meshkit_chaos.verdict.journal.sample_codec import Block, decode_block
 from thoroughness import examples
 
 STORED_JOURNALS = sorted((Path(__file__).parents[1] / "journals").glob(f"*/{JOURNAL}"))

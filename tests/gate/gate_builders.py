@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.policy_loader import load_policy, parse_overrides
-from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
-from meshkit_chaos.gate.scenario_definition_types import DefinedScenario, RequiredTests
-from meshkit_chaos.gate.sources import Sources
-from meshkit_chaos.gate.stored_records import Records
-from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evidence.records import Records
+from meshkit_chaos.gate.evidence.sources import Sources
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.policy.loader import load_policy, parse_overrides
+from meshkit_chaos.gate.policy.model import Policy
+from meshkit_chaos.gate.policy.required import DefinedScenario, RequiredTests
+from meshkit_chaos.gate.policy.schema import parse_instant_ns
+from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
+from meshkit_chaos.history.model import HistoryReader, PastInvocation, PastObjective, PastRun, PastScenario
+from meshkit_chaos.verdict.model import EnvironmentName, OutcomeName, VerdictName
 
 NOW = parse_instant_ns("2026-11-25T08:00:00Z")
 HOUR = 3600 * 10**9

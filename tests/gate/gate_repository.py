@@ -14,13 +14,13 @@ import pytest
 from in_process_cli import CommandOutcome, command, write_scenario_files
 from virtual_runs import scenario_file_text, scenario_text
 
-from meshkit_chaos.cli.dashboard import metrics_command
-from meshkit_chaos.dashboard.data_source_assembly import build_sources
-from meshkit_chaos.dashboard.release_readiness.answers import answer_default_branch
-from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.history.storage_url_opener import open_history
-from meshkit_chaos.report.gate_wording import format_headline
+from meshkit_chaos.base.errors import ChaosError
+from meshkit_chaos.cli.results.dashboard import metrics_command
+from meshkit_chaos.dashboard.answers import answer_default_branch
+from meshkit_chaos.dashboard.live_sources import build_sources
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.output.wording import format_headline
+from meshkit_chaos.history.opening import open_history
 
 TOO_STRICT: Final = scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))
 POLICY: Final = (

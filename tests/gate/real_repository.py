@@ -12,7 +12,7 @@ from in_process_cli import command
 from life_model import FAST, MESH, POLICY, SCENARIO, SCENARIOS, STRICT
 from life_oracle import Scenario
 
-from meshkit_chaos.tested_files.recording import FilesOfCommit
+from meshkit_chaos.environments.tested_files.recording import FilesOfCommit
 
 REFS = ("--policy-ref", "origin/main", "--overrides-ref", "origin/main")
 APPROVAL_OPTIONS = ("--reason", "r", "--ticket", "t", "--author", "ann", "--approver", "bo")

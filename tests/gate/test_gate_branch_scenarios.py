@@ -12,11 +12,11 @@ from msgspec import structs
 from virtual_runs import SCENARIO, scenario_text
 from virtual_runs import scenario_file_text as document
 
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.stored_records import Records
-from meshkit_chaos.history.data_model import PastScenario, RecordedScenarios
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.gate.evidence.records import Records
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.model import PastScenario, RecordedScenarios
+from meshkit_chaos.verdict.model import VerdictName
 
 POLICY_TEMPLATE = "version: 1\nmatch: commit\nrequirements:\n  - {id: all, scenarios: [%s]}\n"
 

@@ -8,9 +8,9 @@ from msgspec import structs
 from test_gate_regression_detection import FAST_MS, POLICY, candidate_result, compare_results, past_release
 
 from meshkit_chaos.gate.backtest import run_backtest
-from meshkit_chaos.gate.policy_selftest import run_self_test
-from meshkit_chaos.gate.sources import MAX_OLD_FAILURES
-from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.gate.evidence.sources import MAX_OLD_FAILURES
+from meshkit_chaos.gate.selftest.checks import run_self_test
+from meshkit_chaos.history.model import PastScenario
 
 TWO_CLUSTER_POLICY = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: [leader-killed], clusters: [eu, us]}]\n"
 REGRESSION_POLICY = make_policy((POLICY % "closed").replace("regression: on", "regression: on, clusters: [ap, eu, us]"))

@@ -7,21 +7,21 @@ from dataclasses import replace
 import pytest
 from msgspec import structs
 
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.gate.policy_selftest import run_self_test
-from meshkit_chaos.gate.sources import MAX_DIGEST_RESULTS, Sources
-from meshkit_chaos.gate.synthetic_passing_history import (
+from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evidence.sources import MAX_DIGEST_RESULTS, Sources
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.policy.loader import load_policy
+from meshkit_chaos.gate.policy.model import Policy
+from meshkit_chaos.gate.selftest.checks import run_self_test
+from meshkit_chaos.gate.selftest.history import (
     SECOND,
     SYNTHETIC_SUBJECT,
     SyntheticHistory,
     build_passing_history,
     with_verdict,
 )
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.verdict.model import VerdictName
 
 NOW = 1_800_000_000 * SECOND
 CLUSTERS = [f"eu-{number}" for number in range(MAX_DIGEST_RESULTS + 5)]

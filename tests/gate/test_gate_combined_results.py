@@ -27,13 +27,13 @@ from life_oracle import Scenario
 from msgspec import structs
 from real_repository import commit_and_push, gate_decision, imported_run, start_repository, write_scenarios
 
-from meshkit_chaos.clock import format_iso
+from meshkit_chaos.base.clock import format_iso
 from meshkit_chaos.gate.backtest import run_backtest
-from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
-from meshkit_chaos.gate.stored_records import Records
-from meshkit_chaos.history.data_model import RecordedScenarios, RunContext, RunDetails
-from meshkit_chaos.judge.verdict_and_finding_types import Finding
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.gate.evidence.records import Records
+from meshkit_chaos.gate.policy.required import DefinedScenario
+from meshkit_chaos.history.model import RecordedScenarios, RunContext, RunDetails
+from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.verdict.model import Finding
 
 FILE = "chaos-scenarios.yaml"
 CLUSTERS = "scenarios: ['*'], clusters: [eu, us]"

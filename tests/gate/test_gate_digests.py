@@ -6,9 +6,9 @@ import pytest
 from gate_builders import SUBJECT, make_decision, make_history, make_policy, make_result, make_run
 from msgspec import structs
 
-from meshkit_chaos.gate.release_check_workflow import last_tested_digests
-from meshkit_chaos.history.data_model import RunContext
-from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.gate.check import last_tested_digests
+from meshkit_chaos.history.model import RunContext
+from meshkit_chaos.verdict.journal.executables import BinaryFacts
 
 
 def ran(verdict, hours, binaries, *, declared="", **details):

@@ -15,13 +15,13 @@ from gate_builders import (
 )
 from msgspec import structs
 
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.override_renewals import with_renewals
-from meshkit_chaos.gate.policy_loader import parse_overrides
-from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.gate.overrides.renewals import with_renewals
+from meshkit_chaos.gate.policy.loader import parse_overrides
+from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.verdict.journal.executables import BinaryFacts
+from meshkit_chaos.verdict.model import VerdictName
 
 COMMIT = "c0ffee" + "0" * 34
 ENTRY = """

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.gate.exact_statistics import (
+from meshkit_chaos.history.trends.statistics import (
     TimeInterval,
     count_slower_pairs,
     fisher_critical_failures,

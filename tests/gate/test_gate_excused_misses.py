@@ -29,12 +29,12 @@ from test_machine_load_attribution import ALWAYS, BY_OTHERS, LATE, NEVER, stage_
 from virtual_runs import invoke, scenario_file_text, scenario_text
 
 from fake_machine import IDLE, Load
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario, RunDetails
-from meshkit_chaos.history.result_to_stored_values import to_history_values
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.history.importing.values import to_history_values
+from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario, RunDetails
+from meshkit_chaos.slo.json_codec import encode
+from meshkit_chaos.verdict.results import read_results
 
 POLICY: Final = COMMIT_POLICY.decode()
 OBJECTIVE: Final = "converge-one-leader"

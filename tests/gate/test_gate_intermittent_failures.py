@@ -13,9 +13,9 @@ from gate_builders import COMMIT_POLICY, make_decision, make_history, make_overr
 from msgspec import structs
 from test_gate_evasions import override_entry, overrides_yaml
 
-from meshkit_chaos.gate.recent_failures import REQUIRED_PASSES
-from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.gate.decision.recent_failures import REQUIRED_PASSES
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.verdict.model import VerdictName
 
 ROOT = Path(__file__).parents[2]
 SECOND = 10**9

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from gate_builders import HOUR, NOW, make_decision, make_history, make_overrides, make_result, make_run
 
-from meshkit_chaos.clock import format_iso
+from meshkit_chaos.base.clock import format_iso
 
 OVERRIDE = """version: 1
 overrides:

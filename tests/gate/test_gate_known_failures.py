@@ -15,8 +15,8 @@ from in_process_cli import command, write_scenario_files
 from msgspec import structs
 from virtual_runs import ENVIRONMENT, INDICATORS, SCENARIO, scenario_file_text, scenario_text
 
-from meshkit_chaos.history.data_model import PastObjective, PastScenario, RunDetails
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, worst_verdict
+from meshkit_chaos.history.model import PastObjective, PastScenario, RunDetails
+from meshkit_chaos.verdict.model import VerdictName, worst_verdict
 
 KNOWN = "known_failures:\n  - {scenario: leader-killed, objective: converge-one-leader, reason: the lease lasts 8 s}\n"
 NOTE = "ignored the known failure leader-killed, converge-one-leader: the lease lasts 8 s"

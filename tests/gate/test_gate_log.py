@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.errors import JournalDamaged, JournalUnwritable
-from meshkit_chaos.gate.audit_log import GENESIS_HASH, GateLog, LogEntry, seal_entry, verify_log
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.base.errors import JournalDamaged, JournalUnwritable
+from meshkit_chaos.gate.log.audit import GENESIS_HASH, GateLog, LogEntry, seal_entry, verify_log
+from meshkit_chaos.slo.json_codec import encode
 
 
 def build_log(count: int) -> bytes:
@@ -108,7 +108,7 @@ def test_symlink_directory_or_missing_log_is_an_error(tmp_path: Path) -> None:
 def test_many_writers_lose_nothing(tmp_path: Path) -> None:
     """Eight processes that append at once leave one unbroken chain with every entry in it."""
     program = (
-        "import sys\nfrom pathlib import Path\nfrom meshkit_chaos.gate.audit_log import GateLog\n"
+        "import sys\nfrom pathlib import Path\nfrom meshkit_chaos.gate.log.audit import GateLog\n"
         "for n in range(10): GateLog(Path(sys.argv[1])).append('decision', {'who': sys.argv[2], 'n': n}, at=n)\n"
     )
     path = tmp_path / "gate.jsonl"
@@ -124,7 +124,7 @@ def test_many_writers_lose_nothing(tmp_path: Path) -> None:
 def test_killed_writer_leaves_a_valid_log(tmp_path: Path) -> None:
     """After a writer is killed, the next writer can append and the log still verifies."""
     program = (
-        "import sys, itertools\nfrom pathlib import Path\nfrom meshkit_chaos.gate.audit_log import GateLog\n"
+        "import sys, itertools\nfrom pathlib import Path\nfrom meshkit_chaos.gate.log.audit import GateLog\n"
         "for n in itertools.count():\n    GateLog(Path(sys.argv[1])).append('decision', {'n': n}, at=n)\n"
         "    if n == 3: print('going', flush=True)\n"
     )

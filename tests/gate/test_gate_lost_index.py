@@ -9,8 +9,8 @@ import pytest
 from gate_repository import POLICY, SUBJECT_OPTIONS, TOO_STRICT, init_repository, run_and_import, run_gate_check
 from in_process_cli import command
 
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.gate import history_damage
+from meshkit_chaos.gate.decision import damage
+from meshkit_chaos.verdict.results import read_results
 
 
 def test_lost_index_must_be_rebuilt_before_import_or_check(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -56,7 +56,7 @@ def test_few_unindexed_bundles_do_not_block_a_release(backup: Path, monkeypatch:
     ended = run_gate_check()
     assert ended.code == 0
     assert ended.out == golden
-    monkeypatch.setattr(history_damage, "MAX_UNINDEXED_BUNDLES", 1)
+    monkeypatch.setattr(damage, "MAX_UNINDEXED_BUNDLES", 1)
     assert run_gate_check().code == 2
 
 

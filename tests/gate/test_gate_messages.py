@@ -23,13 +23,13 @@ from real_repository import (
     write_scenarios,
 )
 
-from meshkit_chaos.campaign.ci_run_url import ci_run_url
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
-from meshkit_chaos.history.storage_url_opener import open_history
-from meshkit_chaos.notify.outbox import Outbox
-from meshkit_chaos.notify.recurring_failure_history import causes_of, clears_cause
-from meshkit_chaos.notify.result_import_and_enqueue import decide_and_enqueue
+from meshkit_chaos.base.ci_run_url import ci_run_url
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.views.setting_changes import describe_other_changes
+from meshkit_chaos.notify.decisions.recurrence import causes_of, clears_cause
+from meshkit_chaos.notify.outbox.enqueue import decide_and_enqueue
+from meshkit_chaos.notify.outbox.table import Outbox
 
 GITHUB = {"GITHUB_SERVER_URL": "https://forge.invalid", "GITHUB_REPOSITORY": "team/alpha", "GITHUB_RUN_ID": "7"}
 NIGHTLY = 'nightly: {cron: "* * * * *", grace: 1s, subject: {trigger: nightly}}\n'

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from meshkit_chaos.errors import ChaosError
-from meshkit_chaos.gate.overrides_file_writer import append_overrides
-from meshkit_chaos.gate.policy_loader import load_overrides
+from meshkit_chaos.base.errors import ChaosError
+from meshkit_chaos.gate.overrides.writer import append_overrides
+from meshkit_chaos.gate.policy.loader import load_overrides
 
 WRITERS = 8
 

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from real_repository import commit_and_push, start_repository
 
+from meshkit_chaos.gate.decision.strictness import find_relaxations
 from meshkit_chaos.gate.retest import open_required_tests
-from meshkit_chaos.gate.scenario_strictness import find_relaxations
-from meshkit_chaos.input_files import load_environment_file
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.scenario.input_files import load_environment_file
+from meshkit_chaos.scenario.loading import load_scenarios
 
 ENVIRONMENT = """version: 1
 name: lab

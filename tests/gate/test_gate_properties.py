@@ -18,12 +18,12 @@ from gate_builders import (
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.history.data_model import PastInvocation, PastRun, PastScenario
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.history.model import PastInvocation, PastRun, PastScenario
+from meshkit_chaos.verdict.model import VerdictName
 from thoroughness import examples
 
 VERDICTS: tuple[VerdictName, ...] = ("pass", "inconclusive", "fail", "invalid", "not-run")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from meshkit_chaos.gate.scenario_strictness import find_environment_relaxations
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
+from meshkit_chaos.gate.decision.strictness import find_environment_relaxations
+from meshkit_chaos.scenario.loading import load_environment
 
 
 def load(keys):

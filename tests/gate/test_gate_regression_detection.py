@@ -9,9 +9,9 @@ from gate_builders import make_decision, make_history, make_overrides, make_poli
 from msgspec import structs
 from test_gate_properties import OVERRIDE_TEMPLATE
 
-from meshkit_chaos.gate.decision_data_model import Decision, Item
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.history.data_model import PastRun, PastScenario
+from meshkit_chaos.gate.model import Decision, Item
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.history.model import PastRun, PastScenario
 
 POLICY = """version: 1
 match: commit

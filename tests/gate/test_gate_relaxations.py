@@ -9,10 +9,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.scenario_strictness import STRICTNESS_RULES, find_environment_relaxations, find_relaxations
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.gate.decision.strictness import STRICTNESS_RULES, find_environment_relaxations, find_relaxations
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
 
 SCENARIO_YAML = """version: 1
 indicators:

@@ -14,11 +14,11 @@ from jsonschema import Draft202012Validator
 from msgspec import structs
 from test_gate_properties import OVERRIDE_TEMPLATE
 
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.decision_data_model import Decision, Item, ItemCode, OverrideUse, Sighting
-from meshkit_chaos.report.gate_junit import decision_json, decision_junit, decision_schema
-from meshkit_chaos.report.gate_markdown import MIN_BUDGET, decision_markdown
-from meshkit_chaos.report.gate_text import decision_text
+from meshkit_chaos.gate.model import Decision, Item, ItemCode, OverrideUse, Sighting
+from meshkit_chaos.gate.output.data import decision_json, decision_junit, decision_schema
+from meshkit_chaos.gate.output.markdown import MIN_BUDGET, decision_markdown
+from meshkit_chaos.gate.output.text import decision_text
+from meshkit_chaos.gate.subject import Subject
 
 TWO_REQUIREMENTS = make_policy(
     "version: 1\nmatch: commit\nrequirements:\n  - {id: leadership, scenarios: [leader-killed, leader-paused]}\n"

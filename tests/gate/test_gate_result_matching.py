@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from gate_builders import SUBJECT, make_decision, make_history, make_policy, make_result, make_run
 
-from meshkit_chaos.gate.candidate_build_matching import Subject
+from meshkit_chaos.gate.subject import Subject
 
 DIGEST_POLICY = make_policy("version: 1\nrequirements:\n  - {id: a, scenarios: [leader-killed]}\n")
 CLASS_POLICY = make_policy(

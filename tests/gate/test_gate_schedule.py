@@ -10,11 +10,11 @@ import pytest
 from gate_builders import make_decision, make_history, make_policy, make_result, make_run
 from msgspec import structs
 
-from meshkit_chaos.gate.nightly_due_times import last_due_time
-from meshkit_chaos.gate.policy_data_model import Nightly
-from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
-from meshkit_chaos.history.data_model import PastObjective, PastRun, PastScenario
+from meshkit_chaos.gate.policy.loader import load_policy
+from meshkit_chaos.gate.policy.model import Nightly
+from meshkit_chaos.gate.policy.nightly import last_due_time
+from meshkit_chaos.gate.policy.schema import parse_instant_ns
+from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
 from meshkit_chaos.slo import Duration
 
 NIGHTLY = Nightly(cron="0 2 * * *", timezone="Europe/Berlin", grace=Duration.parse("6h"), subject={})

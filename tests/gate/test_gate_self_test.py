@@ -7,10 +7,12 @@ from pathlib import Path
 import pytest
 from gate_builders import NOW, make_policy
 
-from meshkit_chaos.gate import decision_data_model, decision_table, override_validation
-from meshkit_chaos.gate.policy_loader import load_policy
-from meshkit_chaos.gate.policy_selftest import run_self_test
-from meshkit_chaos.gate.synthetic_passing_history import name_matching_glob
+from meshkit_chaos.gate import model
+from meshkit_chaos.gate.decision import table
+from meshkit_chaos.gate.overrides import validation
+from meshkit_chaos.gate.policy.loader import load_policy
+from meshkit_chaos.gate.selftest.checks import run_self_test
+from meshkit_chaos.gate.selftest.history import name_matching_glob
 
 FULL_POLICY = """version: 1
 environment_class: etcd-lab-*
@@ -73,8 +75,8 @@ def return_none(*_: object, **__: object) -> None:
 
 def test_self_test_detects_a_missing_freshness_check(monkeypatch: pytest.MonkeyPatch) -> None:
     """With the freshness check disabled, the self-test reports that the stale and future-dated cases open the gate."""
-    monkeypatch.setattr(decision_table, "_check_age_and_count", return_none)
-    monkeypatch.setattr(decision_table, "_check_clock", return_none)
+    monkeypatch.setattr(table, "_check_age_and_count", return_none)
+    monkeypatch.setattr(table, "_check_clock", return_none)
     assert {one.situation for one in run_self_test(make_policy(FULL_POLICY), now=NOW).opened} >= {
         "stale",
         "dated in the future",
@@ -83,28 +85,26 @@ def test_self_test_detects_a_missing_freshness_check(monkeypatch: pytest.MonkeyP
 
 def test_self_test_detects_a_gate_that_forgets_failures(monkeypatch: pytest.MonkeyPatch) -> None:
     """With the failure check disabled, the self-test reports that a failure followed by a pass opens the gate."""
-    monkeypatch.setattr(decision_table, "_check_failures", return_none)
+    monkeypatch.setattr(table, "_check_failures", return_none)
     assert "failed first, then passed on a retry" in {one.situation for one in run_self_test(make_policy(), now=NOW).opened}
 
 
 def test_self_test_detects_unchecked_overrides(monkeypatch: pytest.MonkeyPatch) -> None:
     """With override validation disabled, the self-test reports that invalid overrides open the gate."""
-    monkeypatch.setattr("meshkit_chaos.gate.evaluation_entry_point.check_override", return_none)
+    monkeypatch.setattr("meshkit_chaos.gate.decision.evaluate.check_override", return_none)
     opened = {one.situation for one in run_self_test(make_policy(), now=NOW).opened}
     assert {"failed, and an override expired", "failed, and an override approved by its author"} <= opened
-    monkeypatch.setattr("meshkit_chaos.gate.waivers.check_results_accepted", return_none)
-    monkeypatch.setattr(decision_table, "is_accepted", lambda *_: True)
+    monkeypatch.setattr("meshkit_chaos.gate.decision.waivers.check_results_accepted", return_none)
+    monkeypatch.setattr(table, "is_accepted", lambda *_: True)
     assert "failed, and an override that accepts less than was measured" in {
         one.situation for one in run_self_test(make_policy(), now=NOW).opened
     }
-    assert override_validation.check_results_accepted is not return_none
+    assert validation.check_results_accepted is not return_none
 
 
 def test_self_test_detects_a_gate_that_accepts_everything(monkeypatch: pytest.MonkeyPatch) -> None:
     """If every item code counted as passing, the self-test would report an open gate for every scenario."""
-    monkeypatch.setattr(
-        "meshkit_chaos.gate.decision_data_model.PASSING_CODES", frozenset(decision_data_model.ItemCode.__args__)
-    )
+    monkeypatch.setattr("meshkit_chaos.gate.model.PASSING_CODES", frozenset(model.ItemCode.__args__))
     test = run_self_test(make_policy(), now=NOW)
     assert {one.scenario for one in test.planted} - {""} == {one.scenario for one in test.opened} - {""}
 

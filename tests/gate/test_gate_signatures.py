@@ -11,11 +11,11 @@ from gate_builders import make_decision, make_history, make_overrides, make_resu
 from msgspec import structs
 from test_gate_properties import OVERRIDE_TEMPLATE
 
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import SIGNATURE_NAMESPACE, Overrides, Proof
-from meshkit_chaos.gate.override_signatures import check_signatures
-from meshkit_chaos.gate.sources import Sources
+from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evidence.sources import Sources
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.overrides.model import SIGNATURE_NAMESPACE, Overrides, Proof
+from meshkit_chaos.gate.overrides.signatures import check_signatures
 
 pytestmark = pytest.mark.skipif(shutil.which("ssh-keygen") is None, reason="ssh-keygen (OpenSSH) is not installed")
 VALID_OVERRIDES = make_overrides(OVERRIDE_TEMPLATE % "{within: 9s}")

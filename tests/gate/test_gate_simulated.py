@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from gate_builders import COMMIT_POLICY, make_decision, make_history, make_invocation, make_policy, make_result, make_run
 
-from meshkit_chaos.history.data_model import PastScenario
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.verdict.model import VerdictName
 
 ACCEPTING_POLICY = COMMIT_POLICY + b"simulated: accepted\n"
 CLASS_POLICY = COMMIT_POLICY.replace(b"]}", b"], environment_class: lab-1}")

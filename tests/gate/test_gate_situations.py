@@ -10,10 +10,10 @@ import pytest
 from gate_builders import make_decision, make_invocation, make_overrides, make_policy, make_result, make_run
 from msgspec import structs
 
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.history.data_model import PastInvocation, PastScenario
+from meshkit_chaos.gate.overrides.model import Overrides
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.history.model import PastInvocation, PastScenario
+from meshkit_chaos.verdict.model import VerdictName
 
 TABLE = Path(__file__).with_name("situations.txt")
 HEAD = "version: 1\nmatch: commit\nrequirements:\n  - {id: leadership, scenarios: [leader-killed]"

@@ -11,7 +11,7 @@ from in_process_cli import command
 from life_model import FAST, MESH, SLOW
 from real_repository import blocking_codes, commit_and_push, gate_decision, imported_ci_run, imported_run, start_repository
 
-from meshkit_chaos.tested_files.lists import compare_lists
+from meshkit_chaos.verdict.tested_files import compare_lists
 
 
 def write(name, text="new"):

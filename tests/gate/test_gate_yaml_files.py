@@ -10,16 +10,16 @@ from gate_builders import NOW, make_policy, make_result
 from jsonschema import Draft7Validator
 
 from golden_files import check_golden
-from meshkit_chaos.gate.json_schema_and_reference import GateDocument, gate_reference, gate_schema
-from meshkit_chaos.gate.policy_loader import load_overrides, load_policy
-from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
-from meshkit_chaos.gate.scenario_selection import select_scenarios
-from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.gate.policy.loader import load_overrides, load_policy
+from meshkit_chaos.gate.policy.schema import parse_instant_ns
+from meshkit_chaos.gate.policy.selection import select_scenarios
+from meshkit_chaos.gate.reference import GateDocument, gate_reference, gate_schema
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
-from meshkit_chaos.scenario.yaml_file_loaders import LoadResult
-from meshkit_chaos.yaml_loading.lint_rule_catalogue import RULES
-from meshkit_chaos.yaml_loading.problem_formatting import render_problems
-from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
+from meshkit_chaos.scenario.loading import LoadResult
+from meshkit_chaos.scenario.yaml.parser import parse_yaml
+from meshkit_chaos.scenario.yaml.problem_formatting import render_problems
+from meshkit_chaos.scenario.yaml.rules import RULES
+from meshkit_chaos.slo.json_codec import decode, encode
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

@@ -10,8 +10,8 @@ from types import ModuleType
 
 import pytest
 
-from meshkit_chaos.judge.repeated_run_verdicts import failure_probability
 from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.verdict.repeats.scenario import failure_probability
 
 ROOT = Path(__file__).parents[2]
 

@@ -16,11 +16,11 @@ from random import Random
 from truth_cases import MEMBERS, RULE
 from truth_system import TrueSystem, end_of
 
-from meshkit_chaos.clock import Clock
-from meshkit_chaos.metric_collection.metrics_server_connection import ServerConnection
-from meshkit_chaos.metric_collection.metrics_server_interface import FetchResult, RawSeries, ServerInfo, SourceApi, SourceWindow
-from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession
-from meshkit_chaos.promql.series_and_storage_types import Labels, make_labels
+from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.environments.sampling.servers.connection import ServerConnection
+from meshkit_chaos.environments.sampling.servers.interface import FetchResult, RawSeries, ServerInfo, SourceApi, SourceWindow
+from meshkit_chaos.environments.sampling.servers.requests import ServerSession
+from meshkit_chaos.slo.promql.storage import Labels, make_labels
 
 _MS = 10**6
 _LOOKBACK = 300

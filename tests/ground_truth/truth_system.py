@@ -16,14 +16,14 @@ import httpx2
 from truth_cases import MEMBERS, NEEDS, Case, Trouble, TroubleKind
 from truth_oracle import Injection, Span, fewer_than, merged, overlap
 
-from meshkit_chaos.environments.http_tcp_command_checks import run_check
-from meshkit_chaos.environments.kinds.simulated.etcd_http_responses import SimulatedHttpClient, cached_response
-from meshkit_chaos.environments.template_substitution import render_check
-from meshkit_chaos.environments.virtual_time import VirtualTimeLoop
+from meshkit_chaos.environments.kinds.simulated.http import SimulatedHttpClient, cached_response
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualTimeLoop
+from meshkit_chaos.environments.members.checks import run_check
+from meshkit_chaos.environments.network.timeouts import pause_stopwatch, register_relay
+from meshkit_chaos.environments.templates import render_check
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Pause, Resume, Start, Stop
-from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay
-from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Check, CheckResult, Duration
+from meshkit_chaos.verdict.journal import events as ev
 
 LEVER_TIME = 0.002
 

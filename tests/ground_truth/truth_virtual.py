@@ -19,16 +19,16 @@ from truth_laws import LEAST_DECIDED, Result, Tally, truth_of
 from truth_prometheus import TrueConnection, TruePrometheus
 from truth_system import LEVER_TIME, TrueSystem
 
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.json_codec import to_plain_data
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.environments.sampling.coordinator import Sampler
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
-from meshkit_chaos.run_journal.stored_run_reader import read_record
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.run.engine.single_run import RunSetup, run_once
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.json_codec import to_plain_data
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal.reader import read_record
 
 _MEMORY = "/dev/shm" if Path("/dev/shm").is_dir() else None  # a run syncs its journal a dozen times
 

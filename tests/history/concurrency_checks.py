@@ -8,10 +8,10 @@ from pathlib import Path
 from history_builder import all_results
 from writer_processes import kill, start_writer, write_distinct_results
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.history.environment_leases import Leases
-from meshkit_chaos.history.index_consistency_check import verify_history
-from meshkit_chaos.history.storage_url_opener import open_history_at
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.history.leases import Leases
+from meshkit_chaos.history.maintenance.verification import verify_history
+from meshkit_chaos.history.opening import open_history_at
 from meshkit_chaos.slo import Duration
 
 PROCESSES, THREADS = 8, 25

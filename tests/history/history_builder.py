@@ -18,18 +18,24 @@ from pathlib import Path
 import sqlalchemy as sa
 from virtual_runs import invoke, scenario_file_text, scenario_text
 
-from meshkit_chaos.clock import Clock, ManualClock, ulid
-from meshkit_chaos.history import index_tables as t
-from meshkit_chaos.history.data_model import PastScenario, ResultQuery
-from meshkit_chaos.history.database import open_sqlite
-from meshkit_chaos.history.evidence_archives import collect_evidence, write_evidence
-from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.index_locks_and_writes import delete_invocation
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.retention_cleanup import RetentionRules, drop_files, drop_reports, find_old_bundles, find_old_logs
-from meshkit_chaos.history.stored_files import StoredFiles
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.base.clock import Clock, ManualClock, ulid
+from meshkit_chaos.history.files.bundles import collect_evidence, write_evidence
+from meshkit_chaos.history.files.inventory import StoredFiles
+from meshkit_chaos.history.index import tables as t
+from meshkit_chaos.history.index.database import open_sqlite
+from meshkit_chaos.history.index.writes import delete_invocation
+from meshkit_chaos.history.maintenance.retention import (
+    RetentionRules,
+    drop_files,
+    drop_reports,
+    find_old_bundles,
+    find_old_logs,
+)
+from meshkit_chaos.history.model import PastScenario, ResultQuery
+from meshkit_chaos.history.store import History
+from meshkit_chaos.history.stores.folder import FolderStore
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.json_codec import encode
 
 Evidence = dict[str, bytes]
 JOURNAL = "runs/leader-killed/001/journal.jsonl"

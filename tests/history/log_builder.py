@@ -11,7 +11,7 @@ from pathlib import Path
 
 from history_builder import JOURNAL, Evidence, evidence_of, write_results_dir
 
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.slo.json_codec import encode
 
 RUN_DIR = JOURNAL.removesuffix("/journal.jsonl")
 

@@ -21,13 +21,13 @@ from history_builder import (
     write_results_dir,
 )
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.index_consistency_check import verify_history
-from meshkit_chaos.history.partial_pull import LAST_RESULTS, PartialPull
-from meshkit_chaos.history.remote_pull import TransferReport, pull, push
-from meshkit_chaos.history.s3_store import BucketStore
-from meshkit_chaos.history.storage_url_opener import open_history_at, open_remote_store
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.history.maintenance.verification import verify_history
+from meshkit_chaos.history.opening import open_history_at, open_remote_store
+from meshkit_chaos.history.remote.selection import LAST_RESULTS, PartialPull
+from meshkit_chaos.history.remote.transfer import TransferReport, pull, push
+from meshkit_chaos.history.stores.s3 import BucketStore
 
 pytestmark = pytest.mark.slow
 

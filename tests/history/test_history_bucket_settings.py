@@ -8,9 +8,9 @@ import socket
 import pytest
 from bucket_server import s3_variables
 
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.outage_retry import HistoryAway
-from meshkit_chaos.history.s3_store import BucketStore
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.history.retry import HistoryAway
+from meshkit_chaos.history.stores.s3 import BucketStore
 
 
 @pytest.fixture

@@ -15,10 +15,9 @@ from history_builder import JOURNAL, LOG, all_results, evidence_of, open_test_hi
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.errors import ChaosError, HistoryProblem
-from meshkit_chaos.history import evidence_archives
-from meshkit_chaos.history.bundle_evaluation import evaluate_evidence, read_bundle
-from meshkit_chaos.history.evidence_archives import (
+from meshkit_chaos.base.errors import ChaosError, HistoryProblem
+from meshkit_chaos.history.files import bundles
+from meshkit_chaos.history.files.bundles import (
     collect_evidence,
     digest,
     is_continuation,
@@ -27,6 +26,7 @@ from meshkit_chaos.history.evidence_archives import (
     unpack_bundle,
     write_evidence,
 )
+from meshkit_chaos.history.importing.evaluation import evaluate_evidence, read_bundle
 from thoroughness import examples
 
 ULID = "01KDVDNA006AZDBMR4JV1NWV0A"
@@ -130,8 +130,8 @@ def test_corrupted_bundle_is_rejected(case: str) -> None:
 
 def test_decompression_bomb_is_rejected_at_the_limit(monkeypatch: pytest.MonkeyPatch, golden) -> None:
     """Trap 26: a small file that would unpack to more than the limit is rejected when it reaches the limit."""
-    monkeypatch.setattr(evidence_archives, "MAX_EVIDENCE_BYTES", 2**20)
-    monkeypatch.setattr(evidence_archives, "MAX_FILES", 10)
+    monkeypatch.setattr(bundles, "MAX_EVIDENCE_BYTES", 2**20)
+    monkeypatch.setattr(bundles, "MAX_FILES", 10)
     tar = tar_of((LOG, bytes(2**22), leave_unchanged))
     with pytest.raises(HistoryProblem) as raised:
         unpack_bundle(*as_bundle(tar))
@@ -247,5 +247,5 @@ def test_corrupted_record_never_crashes_the_evaluation(name: str, place: int, ju
 def test_bundle_of_mostly_samples_is_not_recompressed() -> None:
     """A bundle that consists mostly of sample blocks is stored without compressing them again, and unpacks intact."""
     evidence = {LOG: b"{}\n", f"runs/a/001/samples/{'0' * 32}": bytes(2**20)}
-    name, data = evidence_archives.pack_bundle(evidence, invocation="0" * 26, wall_ns=0)
+    name, data = bundles.pack_bundle(evidence, invocation="0" * 26, wall_ns=0)
     assert (unpack_bundle(name, data), len(data) > 2**20) == (evidence, True)

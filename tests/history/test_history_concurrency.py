@@ -13,10 +13,10 @@ from concurrency_checks import check_concurrent_imports, check_killed_writers, c
 from history_builder import all_results, evidence_of, open_test_history
 from sqlalchemy import event
 
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import database, index_locks_and_writes
-from meshkit_chaos.history.bundle_evaluation import EvaluatedBundle, evaluate_evidence
-from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.history.importing.evaluation import EvaluatedBundle, evaluate_evidence
+from meshkit_chaos.history.index import database, writes
+from meshkit_chaos.history.store import History
 
 
 @pytest.mark.slow
@@ -39,7 +39,7 @@ def test_a_lease_has_one_holder(tmp_path: Path) -> None:
 def write_then_fail(history: History, state: EvaluatedBundle) -> NoReturn:
     """Write an invocation and raise an error before the transaction commits."""
     with history.database.writing() as connection:
-        index_locks_and_writes.put_invocation(connection, state.invocation, state.scenarios, bundle=state.bundle)
+        writes.put_invocation(connection, state.invocation, state.scenarios, bundle=state.bundle)
         raise HistoryProblem("power cut")
 
 

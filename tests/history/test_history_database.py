@@ -27,14 +27,14 @@ from msgspec import structs
 from sqlalchemy import select
 
 import meshkit_chaos.history
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.data_model import PastScenario, RunContext
-from meshkit_chaos.history.database import SCHEMA_VERSION, Database, open_postgres, open_sqlite
-from meshkit_chaos.history.index_consistency_check import rebuild_index, verify_history
-from meshkit_chaos.history.index_tables import metadata, rates
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.storage_url_opener import open_history_at
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import HistoryProblem, UsageError
+from meshkit_chaos.history.index.database import SCHEMA_VERSION, Database, open_postgres, open_sqlite
+from meshkit_chaos.history.index.tables import metadata, rates
+from meshkit_chaos.history.maintenance.verification import rebuild_index, verify_history
+from meshkit_chaos.history.model import PastScenario, RunContext
+from meshkit_chaos.history.opening import open_history_at
+from meshkit_chaos.history.store import History
 
 
 def schema_differences(database: Database) -> list[object]:
@@ -180,7 +180,7 @@ def test_alembic_is_for_migrations_only(tmp_path: Path) -> None:
     """A history that needs no migration is opened without importing alembic."""
     open_sqlite(tmp_path / "index.sqlite").close()
     code = (
-        "import sys; from pathlib import Path; from meshkit_chaos.history.database import open_sqlite;"
+        "import sys; from pathlib import Path; from meshkit_chaos.history.index.database import open_sqlite;"
         "open_sqlite(Path(sys.argv[1])).close(); sys.exit('alembic' in sys.modules)"
     )
     done = subprocess.run(

@@ -12,11 +12,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec import structs
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.index_consistency_check import rebuild_index, verify_history
-from meshkit_chaos.history.notification_delivery_files import (
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.history.files.deliveries import (
     DeliveryRecord,
     encode_delivery,
     is_delivery,
@@ -24,11 +22,13 @@ from meshkit_chaos.history.notification_delivery_files import (
     read_delivery,
     select_deliveries,
 )
-from meshkit_chaos.history.remote_pull import pull, push
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.retention_cleanup import RetentionRules, find_expired_deliveries, remove_deliveries
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.history.maintenance.retention import RetentionRules, find_expired_deliveries, remove_deliveries
+from meshkit_chaos.history.maintenance.verification import rebuild_index, verify_history
+from meshkit_chaos.history.remote.transfer import pull, push
+from meshkit_chaos.history.store import History
+from meshkit_chaos.history.stores.folder import FolderStore
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.json_codec import encode
 
 PENDING = DeliveryRecord(
     key="v1:a", channel="chat", thread="t", occasion="summary", position=1, state="pending", action="{}", at=START,

@@ -10,9 +10,9 @@ from history_builder import JOURNAL, Evidence, all_results, evidence_of, open_te
 from msgspec import structs
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.json_codec import encode, to_plain_data
-from meshkit_chaos.native_binaries.build_differences import BuildReport, BuiltBinary
-from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.environments.binaries.build_report import BuildReport, BuiltBinary
+from meshkit_chaos.slo.json_codec import encode, to_plain_data
+from meshkit_chaos.verdict.journal.executables import BinaryFacts
 
 MESH_BINARY = BinaryFacts(
     path="out/mesh", digest="a" * 64, size=1000, format="elf", binary_class="native", toolchain="rust", name="mesh",

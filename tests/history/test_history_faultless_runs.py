@@ -7,9 +7,9 @@ from pathlib import Path
 from history_builder import all_results, evidence_of, make_variant, open_test_history, write_results_dir
 from virtual_runs import scenario_file_text, scenario_text
 
-from meshkit_chaos.history.index_consistency_check import verify_history
-from meshkit_chaos.history.overview_table_cells import summarise_as_cell
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview
+from meshkit_chaos.history.index.overview import DatabaseOverview
+from meshkit_chaos.history.maintenance.verification import verify_history
+from meshkit_chaos.history.views.cells import summarise_as_cell
 
 NO_FAULTS = scenario_file_text(scenario_text(steps="[{wait: 3s}]", objectives="[{stay: one-leader, during: hold}]"))
 

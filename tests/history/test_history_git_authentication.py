@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from git_http_server import serve_git
 
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.storage_url_opener import open_remote_store
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.history.opening import open_remote_store
 
 HEADER = "AUTHORIZATION: bearer t0k3n"
 CREDENTIALS = {

@@ -10,14 +10,14 @@ import pytest
 from git_http_server import Traffic, serve_git
 from history_builder import START, open_test_history
 
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.git import config_variables
-from meshkit_chaos.history.file_store import read_files
-from meshkit_chaos.history.gate_decision_file_names import decision_name
-from meshkit_chaos.history.notification_delivery_files import DeliveryRecord, encode_delivery
-from meshkit_chaos.history.project_registry import RemoteArea
-from meshkit_chaos.history.remote_pull import TransferReport, pull
-from meshkit_chaos.history.storage_url_opener import open_remote_store
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.base.git import config_variables
+from meshkit_chaos.history.files.decisions import decision_name
+from meshkit_chaos.history.files.deliveries import DeliveryRecord, encode_delivery
+from meshkit_chaos.history.opening import open_remote_store
+from meshkit_chaos.history.projects.registry import RemoteArea
+from meshkit_chaos.history.remote.transfer import TransferReport, pull
+from meshkit_chaos.history.stores.folder import read_files
 
 LARGE = Random(1).randbytes(200_000)
 

@@ -20,10 +20,10 @@ from history_builder import (
     write_results_dir,
 )
 
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.errors import HistoryProblem, JournalDamaged
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.result_to_stored_values import to_history_values
+from meshkit_chaos.base.errors import HistoryProblem, JournalDamaged
+from meshkit_chaos.history.importing.values import to_history_values
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.verdict.results import read_results
 
 
 def test_imported_values_are_read_back_unchanged(tmp_path: Path) -> None:

@@ -7,16 +7,16 @@ from pathlib import Path
 from history_builder import SPREAD, all_results, evidence_of, make_variant, open_test_history, write_results_dir
 from msgspec import structs
 
-from meshkit_chaos.history.index_consistency_check import rebuild_index, verify_history
-from meshkit_chaos.history.injection_window_grouping import (
+from meshkit_chaos.history.index.overview import DatabaseOverview
+from meshkit_chaos.history.maintenance.verification import rebuild_index, verify_history
+from meshkit_chaos.history.views.cells import summarise_as_cell
+from meshkit_chaos.history.views.injection_windows import (
     FIXED_OFFSET,
     describe_offsets,
     distinct_windows,
     filter_by_window,
     injection_window,
 )
-from meshkit_chaos.history.overview_table_cells import summarise_as_cell
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview
 
 SECOND = 10**9
 

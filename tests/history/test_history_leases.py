@@ -10,11 +10,11 @@ from history_builder import open_test_history
 from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule, run_state_machine_as_test
 
-from meshkit_chaos.errors import EnvironmentBusy
-from meshkit_chaos.execution.environment_lease_holder import acquire_lease
-from meshkit_chaos.history import index_tables as t
-from meshkit_chaos.history.database import database_ns
-from meshkit_chaos.history.environment_leases import Leases
+from meshkit_chaos.base.errors import EnvironmentBusy
+from meshkit_chaos.history.index import tables as t
+from meshkit_chaos.history.index.database import database_ns
+from meshkit_chaos.history.leases import Leases
+from meshkit_chaos.run.targets.lease import acquire_lease
 from meshkit_chaos.slo import Duration
 from thoroughness import examples
 
@@ -54,7 +54,7 @@ def test_expired_lease_is_lost(tmp_path: Path) -> None:
 
 def test_sqlite_clock_is_the_machines_wall_clock(tmp_path: Path) -> None:
     """Leases use the database's time, which for SQLite is this machine's wall clock in nanoseconds."""
-    from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # only this test needs a real clock
+    from meshkit_chaos.base.clock import SystemClock  # noqa: PLC0415  # only this test needs a real clock
 
     with open_test_history(tmp_path) as history, history.database.reading() as connection:
         before = SystemClock().wall_ns()
@@ -130,7 +130,7 @@ def test_waiting_acquires_the_lease_or_names_its_holder(tmp_path: Path, monkeypa
             if len(slept) == 4:
                 leases.release("lab", token=1)
 
-        monkeypatch.setattr("meshkit_chaos.execution.environment_lease_holder.time.sleep", sleep)
+        monkeypatch.setattr("meshkit_chaos.run.targets.lease.time.sleep", sleep)
         with pytest.raises(EnvironmentBusy) as raised:
             acquire_lease(leases, "lab", holder="b", duration=MINUTE, wait=Duration.parse("1s"))
         assert str(raised.value) == golden

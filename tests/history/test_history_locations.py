@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.storage_url_opener import open_history_at, open_remote_store
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import HistoryProblem, UsageError
+from meshkit_chaos.history.opening import open_history_at, open_remote_store
 
 
 @pytest.mark.parametrize("url", ["pg://me:secret@db/chaos", "pg://me:a/b@secret@db/chaos", "pg://db/chaos?password=secret"])

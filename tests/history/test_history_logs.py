@@ -23,14 +23,12 @@ from hypothesis import strategies as st
 from log_builder import RUN_DIR, with_logs, write_results_with_logs
 from test_history_bundles import HOSTILE_TARS, tar_of
 
-from meshkit_chaos.cli.history_transfer import export_command
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import member_log_archives as kept_logs
-from meshkit_chaos.history.evidence_archives import collect_evidence
-from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.index_consistency_check import rebuild_index, verify_history
-from meshkit_chaos.history.member_log_archives import (
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.cli.history.transfer import export_command
+from meshkit_chaos.history.files import logs as kept_logs
+from meshkit_chaos.history.files.bundles import collect_evidence
+from meshkit_chaos.history.files.logs import (
     LogArchive,
     LogFileInfo,
     bundle_of_logs,
@@ -40,8 +38,10 @@ from meshkit_chaos.history.member_log_archives import (
     pack_logs,
     unpack_logs,
 )
-from meshkit_chaos.history.remote_pull import pull, push
-from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.maintenance.verification import rebuild_index, verify_history
+from meshkit_chaos.history.remote.transfer import pull, push
+from meshkit_chaos.history.store import History
+from meshkit_chaos.history.stores.folder import FolderStore
 from thoroughness import examples
 
 DAY = 86_400 * 10**9

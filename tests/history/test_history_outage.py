@@ -12,14 +12,14 @@ from in_process_cli import command
 from postgres_server import crash_postgres, restart_postgres, run_postgres
 from threaded_server import serve_in_thread
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import s3_store as buckets
-from meshkit_chaos.history.database import open_postgres
-from meshkit_chaos.history.environment_leases import Leases
-from meshkit_chaos.history.outage_retry import WAIT_VARIABLE, HistoryAway, Retry
-from meshkit_chaos.history.s3_store import BucketStore
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
+from meshkit_chaos.history.index.database import open_postgres
+from meshkit_chaos.history.leases import Leases
+from meshkit_chaos.history.retry import WAIT_VARIABLE, HistoryAway, Retry
+from meshkit_chaos.history.stores import s3 as buckets
+from meshkit_chaos.history.stores.s3 import BucketStore
 from meshkit_chaos.slo import Duration
 
 FAIL_ON_RETRY = Retry(wait_s=60, warn=pytest.fail)

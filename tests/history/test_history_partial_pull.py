@@ -23,16 +23,16 @@ from in_process_cli import command
 from life_model import MESH, SCENARIO, SCENARIOS
 from life_oracle import Scenario
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.gate import sources
+from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.gate.backtest import pass_window
-from meshkit_chaos.gate.policy_data_model import FailureLimit, Policy, Requirement
-from meshkit_chaos.history import partial_pull
-from meshkit_chaos.history.evidence_archives import collect_evidence, invocation_of
-from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.member_log_archives import log_archive_name
-from meshkit_chaos.history.remote_pull import push
-from meshkit_chaos.notify.recurring_failure_history import BRANCH_RESULT_LIMIT, TOTAL_RESULT_LIMIT
+from meshkit_chaos.gate.evidence import sources
+from meshkit_chaos.gate.policy.model import FailureLimit, Policy, Requirement
+from meshkit_chaos.history.files.bundles import collect_evidence, invocation_of
+from meshkit_chaos.history.files.logs import log_archive_name
+from meshkit_chaos.history.remote import selection
+from meshkit_chaos.history.remote.transfer import push
+from meshkit_chaos.history.stores.folder import FolderStore
+from meshkit_chaos.notify.decisions.recurrence import BRANCH_RESULT_LIMIT, TOTAL_RESULT_LIMIT
 from meshkit_chaos.slo import Duration
 
 DAY = 86_400 * SECOND
@@ -218,9 +218,9 @@ def test_partial_and_full_pulls_give_the_same_decisions(nights, recorded, seed):
 
 def test_enough_results_are_pulled_for_every_reader():
     """The history cannot import the limits of the gate and the notifications, so it repeats them."""
-    assert max(TOTAL_RESULT_LIMIT, BRANCH_RESULT_LIMIT) <= partial_pull.STREAK_LENGTH
-    assert sources.MAX_OLD_FAILURES <= partial_pull.LAST_RESULTS
-    assert sources.LOOKBACK.ns <= partial_pull.FAILURE_PERIOD_NS
+    assert max(TOTAL_RESULT_LIMIT, BRANCH_RESULT_LIMIT) <= selection.STREAK_LENGTH
+    assert sources.MAX_OLD_FAILURES <= selection.LAST_RESULTS
+    assert sources.LOOKBACK.ns <= selection.FAILURE_PERIOD_NS
 
 
 @pytest.mark.parametrize(

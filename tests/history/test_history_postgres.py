@@ -26,17 +26,17 @@ from postgres_server import run_postgres
 from test_history_database import schema_differences
 from test_history_reading import SCENARIOS
 
-from meshkit_chaos.clock import ManualClock, SystemClock
-from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history import index_locks_and_writes
-from meshkit_chaos.history.bundle_evaluation import evaluate_evidence
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.database import open_postgres
-from meshkit_chaos.history.index_reader import load_invocation
-from meshkit_chaos.history.index_version import index_version
-from meshkit_chaos.history.result_import_and_storage import index_record
-from meshkit_chaos.history.run_invalidations import Mark
-from meshkit_chaos.history.storage_url_opener import open_history_at
+from meshkit_chaos.base.clock import ManualClock, SystemClock
+from meshkit_chaos.base.errors import HistoryProblem, UsageError
+from meshkit_chaos.history.files.marks import Mark
+from meshkit_chaos.history.importing.evaluation import evaluate_evidence
+from meshkit_chaos.history.index import writes
+from meshkit_chaos.history.index.database import open_postgres
+from meshkit_chaos.history.index.reader import load_invocation
+from meshkit_chaos.history.index.version import index_version
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.history.opening import open_history_at
+from meshkit_chaos.history.store import index_record
 
 pytestmark = pytest.mark.slow
 
@@ -114,9 +114,9 @@ def test_unusual_values_round_trip_and_roll_back(location: str) -> None:
     odd = [structs.replace(one, title="\"\\u0000' %s :name\n\x01😀", owner="null", at=2**63 - 1) for one in state.scenarios]
     with open_history_at(location, SystemClock()) as history:
         with history.database.reading(snapshot=False) as connection:
-            assert index_locks_and_writes.bundle_of(connection, state.invocation.invocation) is None
+            assert writes.bundle_of(connection, state.invocation.invocation) is None
         with history.database.writing() as connection:
-            index_locks_and_writes.put_invocation(connection, state.invocation, odd, bundle="b")
+            writes.put_invocation(connection, state.invocation, odd, bundle="b")
             assert load_invocation(connection, state.invocation.invocation) == (state.invocation, tuple(odd))
             connection.rollback()
         assert history.invocations() == ()
@@ -154,7 +154,7 @@ def test_invalidation_survives_a_concurrent_update(location: str, tmp_path: Path
 
         with history.database.writing() as connection:
             record = evaluate_evidence(whole).record
-            index_locks_and_writes.lock_invocation(connection, record.invocation.invocation)
+            writes.lock_invocation(connection, record.invocation.invocation)
             index_record(connection, record)
             mark_meanwhile()
         assert marks[0].result(timeout=300).run == run

@@ -10,7 +10,7 @@ import pytest
 from in_process_cli import command, write_scenario_files
 from postgres_server import run_postgres
 
-from meshkit_chaos.history.project_identity_and_namespaces import MAIN_AREA, Project, area_of, normalise_repository_url
+from meshkit_chaos.history.projects.identity import MAIN_AREA, Project, area_of, normalise_repository_url
 
 ROUTES = """version: 1
 project: %s

@@ -21,11 +21,11 @@ from history_builder import (
 )
 from in_process_cli import command
 
-from meshkit_chaos.errors import HistoryProblem, UsageError
-from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.git_branch_store import GitBranchStore
-from meshkit_chaos.history.remote_pull import TransferReport, pull, push
-from meshkit_chaos.history.storage_url_opener import open_remote_store
+from meshkit_chaos.base.errors import HistoryProblem, UsageError
+from meshkit_chaos.history.opening import open_remote_store
+from meshkit_chaos.history.remote.transfer import TransferReport, pull, push
+from meshkit_chaos.history.stores.folder import FolderStore
+from meshkit_chaos.history.stores.git import GitBranchStore
 
 NO_GIT_CONFIG = {"GIT_CONFIG_NOSYSTEM": "1", "GIT_CONFIG_GLOBAL": os.devnull}
 

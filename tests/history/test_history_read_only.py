@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from history_builder import downgrade_schema
 
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.database import open_sqlite
-from meshkit_chaos.history.index_reader import IndexReader
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.history.index.database import open_sqlite
+from meshkit_chaos.history.index.reader import IndexReader
 
 NOBODY = 65534
 

@@ -12,8 +12,10 @@ from hypothesis import strategies as st
 from msgspec import structs
 
 from meshkit_chaos.dashboard.cache import CachedReader
-from meshkit_chaos.history import index_locks_and_writes, result_queries
-from meshkit_chaos.history.data_model import (
+from meshkit_chaos.history.in_memory import HistoryAsOf, MemoryHistory
+from meshkit_chaos.history.index import queries, writes
+from meshkit_chaos.history.index.reader import IndexReader, LazyReader
+from meshkit_chaos.history.model import (
     HistoryReader,
     OverviewReader,
     PastInvocation,
@@ -22,11 +24,9 @@ from meshkit_chaos.history.data_model import (
     PastScenario,
     ResultQuery,
 )
-from meshkit_chaos.history.in_memory import HistoryAsOf, MemoryHistory
-from meshkit_chaos.history.index_reader import IndexReader, LazyReader
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.scenario_renames import RenamingReader
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.history.store import History
+from meshkit_chaos.history.views.renames import RenamingReader
+from meshkit_chaos.verdict.model import VerdictName
 from thoroughness import examples
 
 SCENARIOS = ("a", "b-1", "b-10", "c")
@@ -104,19 +104,19 @@ QUERIES = st.builds(
 def fill_index(history: History, pasts: Sequence[tuple[PastInvocation, tuple[PastScenario, ...]]]) -> None:
     with history.database.writing() as connection:
         for invocation, scenarios in pasts:
-            index_locks_and_writes.put_invocation(connection, invocation, scenarios, bundle="b")
+            writes.put_invocation(connection, invocation, scenarios, bundle="b")
 
 
 def clear_index(history: History) -> None:
     with history.database.writing() as connection:
         for invocation in history.bundles():
-            index_locks_and_writes.delete_invocation(connection, invocation)
+            writes.delete_invocation(connection, invocation)
 
 
 @pytest.mark.parametrize("few", [1000, 1])
 def test_queries_match_the_reference_filter(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, few: int) -> None:
     """For any history and query, the index returns the same results as the reference, newest first, with either query plan."""
-    monkeypatch.setattr(result_queries, "_RARE_SUBJECT_LIMIT", few)
+    monkeypatch.setattr(queries, "_RARE_SUBJECT_LIMIT", few)
     with open_test_history(tmp_path / "history") as history:
 
         @settings(max_examples=examples(30), deadline=None)

@@ -10,8 +10,8 @@ import pytest
 from history_builder import SECOND, TWO_SCENARIOS, add_invocation, all_results, evidence_of, open_test_history
 from in_process_cli import command
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.history.storage_url_opener import open_remote_store
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.history.opening import open_remote_store
 
 DAY = 86_400 * SECOND
 

@@ -12,15 +12,15 @@ from history_builder import open_test_history
 from in_process_cli import command, write_scenario_files
 from virtual_runs import Staged, invoke, on_nth_event
 
-from meshkit_chaos.campaign.invocation_event_log import InvocationStarted, read_invocation_log
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import EnvironmentBusy, HistoryProblem
-from meshkit_chaos.execution.environment_lease_holder import HeldLease, hold_lease
-from meshkit_chaos.history import index_tables as t
-from meshkit_chaos.history.environment_leases import Lease, Leases
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import EnvironmentBusy, HistoryProblem
+from meshkit_chaos.history.index import tables as t
+from meshkit_chaos.history.leases import Lease, Leases
+from meshkit_chaos.run.targets.lease import HeldLease, hold_lease
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.invocation_log import InvocationStarted, read_invocation_log
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.results import read_results
 
 MINUTE = Duration.parse("1m")
 

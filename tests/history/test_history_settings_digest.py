@@ -6,8 +6,8 @@ import pytest
 from msgspec import structs
 from synthetic_run import SyntheticRun
 
-from meshkit_chaos.history.result_to_stored_values import plan_digest
-from meshkit_chaos.scenario.environment_file_model import BinaryDescription
+from meshkit_chaos.history.importing.values import plan_digest
+from meshkit_chaos.scenario.environment.model import BinaryDescription
 
 
 def plan_and_settings_digests(digest, **changes):

@@ -9,20 +9,20 @@ import pytest
 from gate_builders import NOW, make_history, make_policy, make_result, make_run
 from notification_simulator import make_routing
 
-from meshkit_chaos.bisect.inputs_from_history import find_recorded_failures
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import load_latest_results
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.release_readiness.answers import answer_default_branch
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.sources import Sources
-from meshkit_chaos.history.data_model import RunContext
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.bisect.recorded_failures import find_recorded_failures
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.answers import answer_default_branch
+from meshkit_chaos.dashboard.latest import load_latest_results
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evidence.sources import Sources
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.model import RunContext
 from meshkit_chaos.history.timeline import find_streak, unknown_ancestry
-from meshkit_chaos.notify.result_notification_decisions import decide_notifications
+from meshkit_chaos.notify.decisions.results import decide_notifications
 
 SCENARIO = "leader-killed"
 
@@ -99,7 +99,7 @@ def test_every_reader_names_the_same_commits(seed):
     )[0].message
     facts = {fact.label: fact.value.partition(", ")[2][:7] for fact in message.facts}
     (row,) = answer_default_branch(open_dashboard(reader)).rows
-    page = page_text(open_dashboard(reader), page_url_paths.scenario_page(SCENARIO))
+    page = page_text(open_dashboard(reader), urls.scenario_page(SCENARIO))
     (failure,) = find_recorded_failures(
         reader, scenarios=[SCENARIO], environment_class="lab-1", branch=None, list_ancestors=list_ancestors
     )
@@ -134,5 +134,5 @@ def test_readiness_keeps_a_failure_after_an_empty_commit(files, is_blocked):
     reader = make_history(result_of("pass", 2, hours=1, files=files), result_of("fail", 1, hours=2))
     sources = open_dashboard(reader, make_policy())
     assert answer_default_branch(sources).decision.open != is_blocked
-    assert ("Do not release" in page_text(sources, page_url_paths.READINESS)) == is_blocked
+    assert ("Do not release" in page_text(sources, urls.READINESS)) == is_blocked
     assert load_latest_results(sources)[0].failed_on_commit == is_blocked

@@ -10,11 +10,11 @@ import pytest
 from msgspec import structs
 from virtual_runs import invoke, scenario_file_text, scenario_text
 
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.result_to_stored_values import plan_digest, to_history_values
-from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.history.importing.values import plan_digest, to_history_values
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.history.views.setting_changes import describe_other_changes
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.results import read_results
 
 TWO_SCENARIOS = scenario_file_text(
     scenario_text(more="tags: [smoke]\nmodules: [leadership]"),

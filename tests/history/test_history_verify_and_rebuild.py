@@ -20,17 +20,17 @@ from history_builder import (
 )
 from msgspec import structs
 
-from meshkit_chaos.campaign.result_loader import Results
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.execution.report_file_writer import render_reports
-from meshkit_chaos.history import index_tables as t
-from meshkit_chaos.history.file_store import FolderStore
-from meshkit_chaos.history.index_consistency_check import rebuild_index, verify_history
-from meshkit_chaos.history.invocation_records import encode_record
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.run_invalidations import is_mark
-from meshkit_chaos.history.stored_files import StoredFiles
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.history.files.inventory import StoredFiles
+from meshkit_chaos.history.files.marks import is_mark
+from meshkit_chaos.history.files.records import encode_record
+from meshkit_chaos.history.index import tables as t
+from meshkit_chaos.history.maintenance.verification import rebuild_index, verify_history
+from meshkit_chaos.history.store import History
+from meshkit_chaos.history.stores.folder import FolderStore
+from meshkit_chaos.report.files import render_reports
 from meshkit_chaos.report.verdict_json import encode_verdict
+from meshkit_chaos.verdict.results import Results
 from unpacking import untar
 
 

@@ -17,7 +17,7 @@ from importlib import import_module
 from operator import attrgetter
 from pathlib import Path
 
-from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.base.clock import SystemClock
 
 
 def write_distinct_results(folder: Path, count: int) -> list[Path]:
@@ -50,8 +50,8 @@ def kill(process: subprocess.Popen[bytes]) -> None:
 
 def main(location: str, artifacts: str, threads: str, *outs: str) -> None:
     try:
-        open_history = partial(import_module("meshkit_chaos.history.storage_url_opener").open_history_at, create=True)
-        status, results = attrgetter("status"), import_module("meshkit_chaos.campaign.result_loader")
+        open_history = partial(import_module("meshkit_chaos.history.opening").open_history_at, create=True)
+        status, results = attrgetter("status"), import_module("meshkit_chaos.verdict.results")
     except ModuleNotFoundError:  # the first release has different internal names
         open_history, status = partial(import_module("meshkit_chaos.history.places").open_place, make=True), attrgetter("how")
         results = import_module("meshkit_chaos.campaign.results")

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.campaign.invocation_event_log import InvocationLog
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.environments.state_directory import OpenRun, save_open_run, take_lease
-from meshkit_chaos.errors import CannotRun, JournalUnwritable
-from meshkit_chaos.run_journal.append_only_file_io import Journal
-from meshkit_chaos.scratch import make_folders, write_durably
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import CannotRun, JournalUnwritable
+from meshkit_chaos.base.files import make_folders, write_durably
+from meshkit_chaos.environments.state import OpenRun, save_open_run, take_lease
+from meshkit_chaos.verdict.invocation_log import InvocationLog
+from meshkit_chaos.verdict.journal.files import Journal
 
 
 @pytest.fixture

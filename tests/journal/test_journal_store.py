@@ -16,11 +16,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import JournalDamaged, JournalUnwritable
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import DAMAGED_TAIL, JOURNAL, SAMPLES, Journal, parse_lines, read_journal
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import JournalDamaged, JournalUnwritable
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import DAMAGED_TAIL, JOURNAL, SAMPLES, Journal, parse_lines, read_journal
+from meshkit_chaos.verdict.journal.reader import read_record
 from thoroughness import examples
 
 EVENTS = (
@@ -172,8 +172,8 @@ def test_the_lock_dies_with_its_process(tmp_path: Path) -> None:
     """A writer that is killed leaves a journal that can be taken over at once."""
     folder = tmp_path / "run"
     work = (
-        "import sys, time; from pathlib import Path; from meshkit_chaos.clock import SystemClock;"
-        "from meshkit_chaos.run_journal.append_only_file_io import Journal;"
+        "import sys, time; from pathlib import Path; from meshkit_chaos.base.clock import SystemClock;"
+        "from meshkit_chaos.verdict.journal.files import Journal;"
         "journal = Journal.create(Path(sys.argv[1]), SystemClock()); print('there', flush=True); time.sleep(60)"
     )
     with subprocess.Popen([sys.executable, "-c", work, str(folder)], stdout=subprocess.PIPE) as writer:

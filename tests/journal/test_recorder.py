@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.promql.series_and_storage_types import STALE, Labels, is_stale, make_labels
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder, Sample
-from meshkit_chaos.run_journal.sample_block_codec import Block, join_blocks
-from meshkit_chaos.run_journal.sample_rows import MAX_CACHED_HEADERS, Header, HeaderCache, Round, Row, Samples, TimedSamples
+from meshkit_chaos.slo.promql.storage import STALE, Labels, is_stale, make_labels
+from meshkit_chaos.verdict.journal.sample_codec import Block, join_blocks
+from meshkit_chaos.verdict.journal.sample_store import Recorder, Sample
+from meshkit_chaos.verdict.journal.samples import MAX_CACHED_HEADERS, Header, HeaderCache, Round, Row, Samples, TimedSamples
 
 
 def make_round(tick: int, *, source: str = "scrape", failed: dict[str, str] | None = None) -> Round:

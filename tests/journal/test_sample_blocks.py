@@ -14,10 +14,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.errors import JournalDamaged
-from meshkit_chaos.promql.series_and_storage_types import STALE, Series, is_stale, make_labels
-from meshkit_chaos.run_journal.sample_block_codec import Block, decode_block, encode_block, join_blocks
-from meshkit_chaos.run_journal.sample_rows import Round
+from meshkit_chaos.base.errors import JournalDamaged
+from meshkit_chaos.slo.promql.storage import STALE, Series, is_stale, make_labels
+from meshkit_chaos.verdict.journal.sample_codec import Block, decode_block, encode_block, join_blocks
+from meshkit_chaos.verdict.journal.samples import Round
 
 
 def bits(value: float) -> bytes:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshkit_chaos.json_codec import encode_pretty
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.slo.json_codec import encode_pretty
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal.files import JOURNAL
+from meshkit_chaos.verdict.journal.reader import read_record
 
 EXPECTED = "expected-verdict.json"
 HERE = Path(__file__).parent

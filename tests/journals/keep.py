@@ -15,8 +15,8 @@ sys.path.insert(0, str(Path(__file__).parent))
 
 from archived_records import EXPECTED, encoded_verdict
 
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, SAMPLES, read_journal
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import JOURNAL, SAMPLES, read_journal
 
 HERE = Path(__file__).parent
 MAX_BYTES = 60_000

@@ -11,12 +11,12 @@ import pytest
 from archived_records import EXPECTED, archived_record_folders, encoded_verdict
 
 from golden_files import check_golden
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.run.watchdog_main import earliest_deadline
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, parse_lines
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows, outstanding_faults, phase_spans
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.run.rollback.watchdog import earliest_deadline
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import JOURNAL, parse_lines
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record, fault_windows, outstanding_faults, phase_spans
 
 each_kept = pytest.mark.parametrize("folder", archived_record_folders(), ids=lambda folder: folder.name)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from itertools import count
 
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Verdict, VerdictName
+from meshkit_chaos.verdict.model import Finding, Measurement, Verdict, VerdictName
 
 SECOND = 10**9
 WINDOW = 10 * SECOND

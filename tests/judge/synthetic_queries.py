@@ -9,12 +9,12 @@ from typing import Any
 from msgspec import structs
 from synthetic_run import T0, S, SyntheticRun, Value
 
-from meshkit_chaos.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
-from meshkit_chaos.promql import Series, is_stale
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.sample_rows import Samples
 from meshkit_chaos.slo import Band, Indicator
+from meshkit_chaos.slo.promql import Series, is_stale
+from meshkit_chaos.verdict.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.journal.samples import Samples
 
 WALL_S = 1_767_274_620
 """2026-01-01T13:37:00Z"""

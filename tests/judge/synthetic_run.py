@@ -9,14 +9,14 @@ from dataclasses import dataclass, field, replace
 from msgspec import structs
 
 from meshkit_chaos.faults import Kill, Pause, Resume, Start
-from meshkit_chaos.plan.graph_node_types import Capabilities, HoldNode, InjectNode, Plan, RevertNode
-from meshkit_chaos.promql.series_and_storage_types import STALE, Labels, Series, make_labels
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.sample_rows import Round, Samples
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription
+from meshkit_chaos.plan.nodes import Capabilities, HoldNode, InjectNode, Plan, RevertNode
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import BlastRadius, FaultStep, MembersPrerequisite, Rollback, Scenario, SteadyState, Target
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
+from meshkit_chaos.slo.promql.storage import STALE, Labels, Series, make_labels
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.journal.samples import Round, Samples
 
 MS = 10**6
 S = 10**9

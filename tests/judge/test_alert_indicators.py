@@ -8,8 +8,8 @@ import pytest
 from synthetic_queries import point_in_hold, record_of
 from synthetic_run import ONE_LEADER, S, SyntheticRun, Value, leader_killed
 
-from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
+from meshkit_chaos.verdict.evaluation import judge
 
 PAGE: dict[str, Value] = {
     "ready": lambda member, at: 1.0,

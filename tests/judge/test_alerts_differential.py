@@ -13,7 +13,7 @@ from prometheus_server import PrometheusServer
 from synthetic_queries import WALL_S, query_points, record_of
 from synthetic_run import T0, S, Value
 
-from meshkit_chaos.promql import Series
+from meshkit_chaos.slo.promql import Series
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(shutil.which("prometheus") is None, reason="no prometheus on PATH")]
 

@@ -8,10 +8,10 @@ import pytest
 from msgspec import structs
 from synthetic_run import CONVERGE, MS, S, SyntheticRun
 
-from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.judge.indicator_series import describe_bad_values
-from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.slo import Duration, Objective
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.indicators import IndicatorPoint
+from meshkit_chaos.verdict.series import describe_bad_values
 
 STAY = Objective(id="stays", form="stay", indicator="one-leader", during="hold")
 

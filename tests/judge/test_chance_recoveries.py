@@ -9,11 +9,11 @@ from types import SimpleNamespace
 import pytest
 from test_estimator_cases import BASE_QUERY, parse_readings
 
-from meshkit_chaos.judge.recovery_by_old_pods import account_for_chance
-from meshkit_chaos.judge.recovery_objectives import compare_with_limit
-from meshkit_chaos.judge.recovery_time_estimator import estimate_recovery
-from meshkit_chaos.judge.verdict_and_finding_types import Finding
 from meshkit_chaos.slo import CommandCheck, HttpCheck, TcpCheck
+from meshkit_chaos.verdict.model import Finding
+from meshkit_chaos.verdict.objectives.estimator import estimate_recovery
+from meshkit_chaos.verdict.objectives.false_recoveries import account_for_chance
+from meshkit_chaos.verdict.objectives.recovery import compare_with_limit
 
 SERVICE = HttpCheck(url="http://api.shop.svc/")
 

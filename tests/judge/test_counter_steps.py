@@ -7,13 +7,13 @@ from collections.abc import Callable, Sequence
 import pytest
 from synthetic_run import ERRORS, MS, S, SyntheticRun
 
-from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
-from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Indicator, Objective
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.verdict.indicators import IndicatorTracker, JournalFacts
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round
+from meshkit_chaos.verdict.objectives.stay import judge_stay
+from meshkit_chaos.verdict.series import series_of
 
 EVERY_MS = 200
 

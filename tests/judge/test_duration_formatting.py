@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.text_formatting import (
+from meshkit_chaos.base.formatting import (
     format_duration,
     format_interval,
     format_list,

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from meshkit_chaos.judge.recovery_objectives import compare_with_limit
-from meshkit_chaos.judge.recovery_time_estimator import (
+from meshkit_chaos.slo import Goodness
+from meshkit_chaos.verdict.model import Measurement
+from meshkit_chaos.verdict.objectives.estimator import (
     MeasuredInterval,
     NoOutageSeen,
     Reading,
@@ -13,8 +14,7 @@ from meshkit_chaos.judge.recovery_time_estimator import (
     estimate_recovery,
     required_sampling_interval,
 )
-from meshkit_chaos.judge.verdict_and_finding_types import Measurement
-from meshkit_chaos.slo import Goodness
+from meshkit_chaos.verdict.objectives.recovery import compare_with_limit
 
 STATES: dict[str, Goodness] = {".": "good", "X": "bad", "?": "unknown"}
 BASE_QUERY = RecoveryQuery(

@@ -8,14 +8,14 @@ from random import Random
 
 import pytest
 
-from meshkit_chaos.judge.recovery_time_estimator import (
+from meshkit_chaos.slo import Goodness
+from meshkit_chaos.verdict.objectives.estimator import (
     MeasuredInterval,
     NoOutageSeen,
     Reading,
     RecoveryQuery,
     estimate_recovery,
 )
-from meshkit_chaos.slo import Goodness
 from thoroughness import examples
 
 EVERY = 1_000

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from synthetic_run import CONVERGE, ERRORS, ONE_LEADER, T0, S, SyntheticRun, leader_killed
 
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.report.indicator_plot import find_state_periods
-from meshkit_chaos.report.report_data import build_run_report
+from meshkit_chaos.report.charts.indicator import find_state_periods
+from meshkit_chaos.report.data import build_run_report
+from meshkit_chaos.verdict.evaluation import judge
 
 
 def test_a_span_is_drawn_from_its_begin_to_its_end() -> None:

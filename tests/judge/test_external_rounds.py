@@ -8,14 +8,14 @@ import pytest
 from msgspec import structs
 from synthetic_run import CONVERGE, ONE_LEADER, SERVER_DESCRIBED, T0, S, SyntheticRun, to_entries, with_events
 
-from meshkit_chaos.judge.indicator_series import evaluation_settings, missing_metrics_hint, series_of
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import Round, Samples
 from meshkit_chaos.slo import Band, Indicator
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round, Samples
+from meshkit_chaos.verdict.series import evaluation_settings, missing_metrics_hint, series_of
 
 WARNING = "the metrics source warns that its response may be incomplete: No StoreAPIs matched"
 

@@ -13,10 +13,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from synthetic_injections import make_injection_verdict
 
-from meshkit_chaos.gate.exact_statistics import fisher_p_value as fisher
-from meshkit_chaos.judge.invocation_verdict import SIGNIFICANCE_LEVEL, attribute_failures
-from meshkit_chaos.judge.invocation_verdict import fisher_p_value as by_chance
+from meshkit_chaos.history.trends.statistics import fisher_p_value as fisher
 from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.verdict.repeats.invocation import SIGNIFICANCE_LEVEL, attribute_failures
+from meshkit_chaos.verdict.repeats.invocation import fisher_p_value as by_chance
 
 ROOT = Path(__file__).parents[2]
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from meshkit_chaos.indicators.incomplete_probe_evaluation import value_despite_missing_results
-from meshkit_chaos.promql.series_and_storage_types import make_labels
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Indicator
+from meshkit_chaos.slo.promql.storage import make_labels
+from meshkit_chaos.verdict.indicators.incomplete_probes import value_despite_missing_results
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round
 
 
 @pytest.mark.parametrize(

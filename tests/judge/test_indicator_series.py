@@ -5,9 +5,9 @@ from __future__ import annotations
 from msgspec import structs
 from synthetic_run import ERRORS, MS, ONE_LEADER, T0, S, SyntheticRun, Value, leader_killed
 
-from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.judge.indicator_series import distance_outside, missing_metrics_hint, series_of
 from meshkit_chaos.slo import Band, Duration, Probe, TcpCheck
+from meshkit_chaos.verdict.indicators import IndicatorPoint
+from meshkit_chaos.verdict.series import distance_outside, missing_metrics_hint, series_of
 
 
 def counter_points(value: Value, *, fault: str = "kill", **staged: object) -> tuple[IndicatorPoint, ...]:

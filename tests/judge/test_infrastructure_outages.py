@@ -6,10 +6,10 @@ import pytest
 from msgspec import structs
 from synthetic_run import CONVERGE, MS, T0, S, SyntheticRun, leader_killed, with_events
 
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import GATEWAY
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import GATEWAY
 
 
 @pytest.mark.parametrize(

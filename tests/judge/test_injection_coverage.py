@@ -7,10 +7,10 @@ from hypothesis import strategies as st
 from msgspec import structs
 from synthetic_injections import SECOND, WINDOW, make_injection_verdict
 
-from meshkit_chaos.judge.injection_offset_coverage import longest_gap, summarize_injections
-from meshkit_chaos.judge.repeated_run_verdicts import combine_runs
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement, Verdict, VerdictName
 from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.verdict.model import Finding, Measurement, Verdict, VerdictName
+from meshkit_chaos.verdict.repeats.injection_offsets import longest_gap, summarize_injections
+from meshkit_chaos.verdict.repeats.scenario import combine_runs
 
 
 def test_summary_names_offsets_times_and_the_longest_gap(golden) -> None:

@@ -11,13 +11,13 @@ from msgspec import structs
 from synthetic_run import CONVERGE, ERRORS, MS, ONE_LEADER, S, SyntheticRun, leader_killed, with_events, without_events
 
 from meshkit_chaos.faults import Lift, MemberState, Reading, Start, Unshape
-from meshkit_chaos.json_codec import encode
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, Verdict
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
-from meshkit_chaos.run_journal.sample_rows import Samples
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.json_codec import encode
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record, fault_windows
+from meshkit_chaos.verdict.journal.samples import Samples
+from meshkit_chaos.verdict.model import Finding, Verdict
 from thoroughness import examples
 
 

@@ -11,14 +11,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from synthetic_run import MEMBERS, MS, SERVER_DESCRIBED, T0, S, SyntheticRun, with_events
 
-from meshkit_chaos.indicators import JournalFacts
-from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.run.live_indicators import LiveIndicators
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples, Recorder, Sample
-from meshkit_chaos.run_journal.sample_rows import Round
+from meshkit_chaos.run.engine.live_indicators import LiveIndicators
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.verdict.indicators import JournalFacts
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.journal.sample_store import MemberSamples, Recorder, Sample
+from meshkit_chaos.verdict.journal.samples import Round
+from meshkit_chaos.verdict.series import series_of
 
 PROBE = Probe(name="writes", check=TcpCheck(address="x:1"), every=Duration(2 * S), timeout=Duration(S))
 WRITES = 'max(probe_success{probe="writes"})'

@@ -11,12 +11,12 @@ from hypothesis import strategies as st
 from msgspec import structs
 from synthetic_run import CONVERGE, MS, T0, S, SyntheticRun
 
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict_and_finding_types import Finding
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round
+from meshkit_chaos.verdict.model import Finding
 from thoroughness import examples
 
 PROBE = Probe(name="writes", check=TcpCheck(address="x:1"), every=Duration(2 * S), timeout=Duration(S))

@@ -8,9 +8,9 @@ import pytest
 from msgspec import structs
 from synthetic_run import CONVERGE, ERRORS, MS, ONE_LEADER, S, SyntheticRun, leader_killed
 
-from meshkit_chaos.judge.objective_mutations import MUTATIONS, Mutant, evaluate_mutants
-from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.mutations import MUTATIONS, Mutant, evaluate_mutants
 
 TIMED = ["never recovers", "recovers late", "vanishes", "is NaN", "stays flat", "is not sampled"]
 

@@ -6,9 +6,9 @@ import random
 
 import pytest
 
-from meshkit_chaos.judge.injection_offset_coverage import MIN_INJECTIONS, SIGNIFICANCE_LEVEL, depends_on_offset
 from meshkit_chaos.plan import seeded_injection_offset
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.repeats.injection_offsets import MIN_INJECTIONS, SIGNIFICANCE_LEVEL, depends_on_offset
 
 WINDOW = Duration.parse("10s")
 SECOND = 10**9

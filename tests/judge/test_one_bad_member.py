@@ -11,11 +11,11 @@ import pytest
 from msgspec import structs
 from synthetic_run import CONVERGE, ONE_LEADER, T0, S, SyntheticRun, Value, leader_killed
 
-from meshkit_chaos.indicators import IndicatorPoint
-from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.slo import Band, Indicator, Missing
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.indicators import IndicatorPoint
+from meshkit_chaos.verdict.model import Verdict
+from meshkit_chaos.verdict.series import series_of
 
 BACK = 10 * S  # all faults are over, and their members are back
 GONE = "m3 responds but no longer exports health; set `missing: skip` if that is expected"

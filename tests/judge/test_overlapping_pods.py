@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from synthetic_run import S
 
-from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.run_journal.completed_run_data import FaultWindow
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import OverlappingPod, Round
 from meshkit_chaos.slo import Band, Indicator
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.verdict.indicators import IndicatorTracker, JournalFacts
+from meshkit_chaos.verdict.journal.record import FaultWindow
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import OverlappingPod, Round
 
 LABELS = make_labels("x", {"member": "m"})
 

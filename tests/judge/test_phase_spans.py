@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from meshkit_chaos.faults import Kill, Start
-from meshkit_chaos.judge.stay_slo_phase_spans import find_phase_spans
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.objectives.stay_phases import find_phase_spans
 
 MS = 10**6
 

@@ -6,13 +6,13 @@ import pytest
 from msgspec import structs
 from synthetic_run import S, SyntheticRun
 
-from meshkit_chaos.indicators import JournalFacts
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.run.live_indicators import LiveIndicators
-from meshkit_chaos.run_journal.completed_run_data import FaultWindow
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import Round
+from meshkit_chaos.run.engine.live_indicators import LiveIndicators
 from meshkit_chaos.slo import Band, Duration, HttpCheck, Indicator, Probe
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.verdict.indicators import JournalFacts
+from meshkit_chaos.verdict.journal.record import FaultWindow
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round
 
 
 @pytest.mark.parametrize(

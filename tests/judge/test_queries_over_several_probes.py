@@ -6,12 +6,12 @@ from collections.abc import Callable
 
 import pytest
 
-from meshkit_chaos.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.promql.series_and_storage_types import STALE, Series
-from meshkit_chaos.run_journal.sample_rows import Round, Samples
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe
 from meshkit_chaos.slo.probe import TcpCheck
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.slo.promql.storage import STALE, Series
+from meshkit_chaos.verdict.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
+from meshkit_chaos.verdict.journal.samples import Round, Samples
 
 MS = 10**6
 PROBES = {name: Probe(name=name, check=TcpCheck(address="m:1"), timeout=Duration(100 * MS)) for name in ("slow", "fast")}

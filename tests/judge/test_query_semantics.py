@@ -9,9 +9,9 @@ from msgspec import structs
 from synthetic_queries import HOLD, WALL_S, point_in_hold, query_states, record_of
 from synthetic_run import SERVER_DESCRIBED, T0, S, Value, with_events
 
-from meshkit_chaos.promql import Series, make_labels
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.sample_rows import Samples
+from meshkit_chaos.slo.promql import Series, make_labels
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.journal.samples import Samples
 
 PAGE: dict[str, Value] = {
     "ready": lambda member, at: 1.0,

@@ -9,13 +9,13 @@ from random import Random
 import pytest
 from synthetic_run import MEMBERS, MS, T0, SyntheticRun
 
-from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
-from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import Round
 from meshkit_chaos.slo import Band, Indicator
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.verdict.indicators import IndicatorTracker, JournalFacts
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round
+from meshkit_chaos.verdict.series import series_of
 
 EVERY_MS, ROUNDS = 200, 70
 QUERIES = {

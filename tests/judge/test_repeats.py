@@ -10,8 +10,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from synthetic_run import SyntheticRun
 
-from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
-from meshkit_chaos.judge.repeated_run_verdicts import (
+from meshkit_chaos.scenario.model import Repeats
+from meshkit_chaos.verdict.evaluation import judge, not_run_verdict
+from meshkit_chaos.verdict.model import EnvironmentName, Finding, Verdict, VerdictName, exit_code
+from meshkit_chaos.verdict.repeats.invocation import build_invocation_verdict
+from meshkit_chaos.verdict.repeats.scenario import (
     any_failure_probability,
     combine_runs,
     decide_repeats,
@@ -19,9 +22,6 @@ from meshkit_chaos.judge.repeated_run_verdicts import (
     describe_sensitivity,
     failure_probability,
 )
-from meshkit_chaos.judge.run_evaluation import judge, not_run_verdict
-from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, Finding, Verdict, VerdictName, exit_code
-from meshkit_chaos.scenario.model import Repeats
 
 PLANS = [Repeats(up_to=n, fail_at=k) for n in range(1, 8) for k in range(1, n + 1)]
 

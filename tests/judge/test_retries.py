@@ -10,14 +10,14 @@ from hypothesis import strategies as st
 from msgspec import structs
 from synthetic_run import MS, S, SyntheticRun, leader_killed, with_events
 
-from meshkit_chaos.campaign.scenario_loop import choose_next_run, may_be_retried, without_objectives
-from meshkit_chaos.judge.excused_misses import Attempt, uncleared_misses
-from meshkit_chaos.judge.repeated_run_verdicts import combine_runs
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.report.shared_labels_and_formats import find_key_measurement, list_attempts
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.report.labels import find_key_measurement, list_attempts
+from meshkit_chaos.run.campaign import choose_next_run, may_be_retried, without_objectives
 from meshkit_chaos.scenario.model import Repeats
 from meshkit_chaos.slo import Duration, Objective
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.repeats.excused_misses import Attempt, uncleared_misses
+from meshkit_chaos.verdict.repeats.scenario import combine_runs
 
 HEALTHY, SLOW = SyntheticRun(), SyntheticRun(series={"is_leader": leader_killed(6 * S)})
 GAP = SyntheticRun(dropped=lambda at: 4 * S < at < 9 * S)

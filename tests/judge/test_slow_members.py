@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from meshkit_chaos.indicators.scrape_completeness_checks import expected_absent_members
-from meshkit_chaos.run_journal.completed_run_data import FaultWindow
-from meshkit_chaos.run_journal.sample_rows import Round
+from meshkit_chaos.verdict.indicators.completeness import expected_absent_members
+from meshkit_chaos.verdict.journal.record import FaultWindow
+from meshkit_chaos.verdict.journal.samples import Round
 
 TIMEOUT, REFUSED, PROMETHEUS = "no whole answer within 200ms", "connection refused", "its scrape failed (up is not 1)"
 

@@ -10,13 +10,13 @@ from hypothesis import strategies as st
 from msgspec import structs
 from synthetic_run import MS, S, SyntheticRun, Value, to_entries
 
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.stay_within_threshold_objectives import SampleSpan, Tolerance, measure_state_share, share_verdict
-from meshkit_chaos.judge.verdict_and_finding_types import Finding
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import PhaseSpan
-from meshkit_chaos.run_journal.sample_rows import Samples
 from meshkit_chaos.slo import Duration, Goodness, Objective, Ratio
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import PhaseSpan
+from meshkit_chaos.verdict.journal.samples import Samples
+from meshkit_chaos.verdict.model import Finding
+from meshkit_chaos.verdict.objectives.stay import SampleSpan, Tolerance, measure_state_share, share_verdict
 from thoroughness import examples
 
 

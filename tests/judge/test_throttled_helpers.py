@@ -9,9 +9,9 @@ from msgspec import structs
 from synthetic_run import MS, S, SyntheticRun, to_entries
 
 from meshkit_chaos.faults import CpuLimit, Impose
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.run_journal import events as ev
 from meshkit_chaos.slo import Duration, Objective
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
 
 
 @pytest.mark.parametrize(

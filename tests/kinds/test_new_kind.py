@@ -9,7 +9,7 @@ from thread_mesh.driver import Member, find_member_threads
 
 import meshkit_chaos
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.run.rollback_after_crash import read_events
+from meshkit_chaos.run.rollback.after_crash import read_events
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, KindPackages
 
 MESH = "{version: 1, name: few, kind: threads, members: [a, b, c], answer: hello}"

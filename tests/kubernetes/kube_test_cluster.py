@@ -16,18 +16,18 @@ import yaml
 from fake_cluster.cluster import FakeCluster
 from fake_cluster.cluster_settings import ClusterBehaviour
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments.command_allowlist import build_allowlist, environment_commands
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.environments.commands.allowlist import build_allowlist, environment_commands
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
 from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
-from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_DURATION_S
+from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_DURATION_S
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.faults import LinkPolicy, Shape
-from meshkit_chaos.input_files import load_environment_file, load_scenarios_for
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.input_files import load_environment_file, load_scenarios_for
 from meshkit_chaos.slo import Duration
 
 ROOT = Path(__file__).parents[2]

@@ -8,12 +8,12 @@ from collections.abc import Iterator
 import httpx2
 import pytest
 
-from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.credentials import ApiConnection
+from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
-from meshkit_chaos.environments.virtual_time import VirtualTimeLoop
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualTimeLoop
 
 CONTEXT = KubeContext(name="test", cluster=ClusterEntry(server="https://cluster.invalid"), user=UserEntry())
 EMPTY_LIST = httpx2.Response(200, json={"metadata": {"resourceVersion": "1"}})

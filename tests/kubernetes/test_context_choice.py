@@ -13,10 +13,10 @@ import pytest
 from kube_test_cluster import STEPS, async_test, fake_cluster_in, write_environment_file, write_json, write_scenario_file
 
 from meshkit_chaos import api
+from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import choose_context, load_context
-from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import pin_commands
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.run.rollback_after_crash import read_events
+from meshkit_chaos.environments.kinds.kubernetes.state import pin_commands
+from meshkit_chaos.run.rollback.after_crash import read_events
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import CONTEXT_VARIABLE
 
 CLOSED_PORT = "https://127.0.0.1:1"

@@ -16,17 +16,17 @@ from typing import Any
 import pytest
 import yaml
 
-from meshkit_chaos.clock import ManualClock, SystemClock
+from meshkit_chaos.base.clock import ManualClock, SystemClock
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext, load_context
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
 from meshkit_chaos.environments.kinds.process.certificates.store import (
     CertificatePair,
     Validity,
     issue_certificate,
     new_authority,
 )
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 
 PLUGIN = """#!/bin/sh
 cd "$(dirname "$0")"

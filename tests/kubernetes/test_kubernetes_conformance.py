@@ -16,13 +16,13 @@ from kube_test_cluster import (
 
 from meshkit_chaos import conformance as kit
 from meshkit_chaos.conformance import undo_subprocess_main
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import (
     CATALOGUE,
     LeverCall,
 )
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.slo.json_codec import encode
 
 pytestmark = pytest.mark.slow
 MESHES: dict[str, tuple[list[KubeObject], KubeObject]] = {

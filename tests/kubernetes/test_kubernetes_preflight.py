@@ -27,13 +27,13 @@ from kube_test_cluster import (
     write_scenario_file,
 )
 
+from meshkit_chaos.base.errors import CannotRun, DocumentError, EnvironmentProblem
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import read_manifests
-from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import resolve_settings
-from meshkit_chaos.errors import CannotRun, DocumentError, EnvironmentProblem
-from meshkit_chaos.input_files import load_environment_file
+from meshkit_chaos.environments.kinds.kubernetes.manifests import read_manifests
+from meshkit_chaos.environments.kinds.kubernetes.state import resolve_settings
+from meshkit_chaos.scenario.input_files import load_environment_file
 
 ETCD = {"statefulset": "etcd", "count": 3}
 

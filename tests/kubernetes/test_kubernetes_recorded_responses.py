@@ -20,20 +20,20 @@ from kube_test_cluster import (
     fake_cluster_in,
 )
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import (
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh import (
     explain_not_injected,
     find_active_layers,
     is_injected,
 )
 from meshkit_chaos.environments.kinds.kubernetes.actions.kill_and_stop import find_exit_code
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, WorkloadPods
-from meshkit_chaos.environments.kinds.kubernetes.pod_connections import PodConnector, build_pod_client
-from meshkit_chaos.environments.kinds.kubernetes.run_namespace import describe_deletion_blockers
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import dig
+from meshkit_chaos.environments.kinds.kubernetes.namespace import describe_deletion_blockers
+from meshkit_chaos.environments.kinds.kubernetes.pods.connections import PodConnector, build_pod_client
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod, WorkloadPods
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings, MemberGroup
 
 RECORDED = {path.stem: json.loads(path.read_bytes()) for path in sorted(Path(__file__).with_name("recorded").glob("*.json"))}

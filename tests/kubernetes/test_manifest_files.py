@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from kube_test_cluster import write_environment_file
 
-from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import read_manifests
-from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import resolve_settings
-from meshkit_chaos.input_files import load_environment_file
+from meshkit_chaos.environments.kinds.kubernetes.manifests import read_manifests
+from meshkit_chaos.environments.kinds.kubernetes.state import resolve_settings
+from meshkit_chaos.scenario.input_files import load_environment_file
 
 SETTINGS = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "backup"}, "data": {"at": "12:30"}}
 

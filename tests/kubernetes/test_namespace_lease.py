@@ -17,10 +17,10 @@ from kube_test_cluster import (
     write_json,
 )
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NAMESPACES
+from meshkit_chaos.base.errors import EnvironmentBusy, EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import NAMESPACES
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_abandoned_namespaces
-from meshkit_chaos.errors import EnvironmentBusy, EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.namespace import delete_abandoned_namespaces
 from meshkit_chaos.faults import (
     Kill,
     Start,

@@ -17,11 +17,11 @@ from kube_test_cluster import (
 )
 from msgspec import structs
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import to_network_chaos_action
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh import to_network_chaos_action
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import lower_resources
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, dig
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, dig
 from meshkit_chaos.environments.kinds.kubernetes.driver import DRIVER
-from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import (
     Impose,
     Kill,

@@ -12,11 +12,11 @@ from kube_test_cluster import (
     fake_cluster_in,
 )
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.client.credentials import ApiConnection
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import ClusterEntry, KubeContext, UserEntry
-from meshkit_chaos.environments.kinds.kubernetes.pod_connections import PodProxy
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.environments.kinds.kubernetes.pods.connections import PodProxy
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.slo import HttpCheck
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import CgroupSample, build_meter_pod
+from meshkit_chaos.environments.kinds.kubernetes.actions.usage import CgroupSample, build_meter_pod
 
 UID = "aebfc66c-bc9c-4703-bc78-1309b965d6c4"
 ID = "5" * 64

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.kubernetes.actions.pause import PAUSE_SCRIPT, build_pause_pod
-from meshkit_chaos.errors import EnvironmentProblem
 
 
 def state_of(process: subprocess.Popen[bytes]) -> str:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from meshkit_chaos.clock import ManualClock, format_iso
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import PodStartTimes
+from meshkit_chaos.base.clock import ManualClock, format_iso
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.pods.timing import PodStartTimes
 
 S = 10**9
 WALL = 1_767_225_600 * S

@@ -14,8 +14,8 @@ import time
 import traceback
 from pathlib import Path
 
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import Journal
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import Journal
 
 MAX_FILES_AT_ONCE = 40
 """A callback that opens more files than this is scanning something."""

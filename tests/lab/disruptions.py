@@ -18,13 +18,13 @@ from typing import Final, Literal
 from lab_disk import SmallDisk
 from lab_runs import PROMISED_S, WAIT_TIMEOUT_S, LabRun, LiveProcess, Sandbox, let_pass, wait_for
 
-from meshkit_chaos.environments.process_lookup_by_marker import find_marked, read_process_stat
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
-from meshkit_chaos.run.rollback_after_crash import UNDO_TIMEOUT_NS
-from meshkit_chaos.run.watchdog_main import earliest_deadline
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
-from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.environments.commands.processes import find_marked, read_process_stat
+from meshkit_chaos.run.rollback.after_crash import UNDO_TIMEOUT_NS
+from meshkit_chaos.run.rollback.watchdog import earliest_deadline
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import JOURNAL
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.model import Verdict
 
 Kind = Literal[
     "kill -9 runner",

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from lab_runs import LabRun, Sandbox
 
-from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
+from meshkit_chaos.verdict.journal.files import JOURNAL
 
 
 class SmallDisk:

@@ -23,13 +23,13 @@ from pathlib import Path
 from typing import TypeVar
 
 from command_stopping import stop_command
-from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, find_marked, read_process_stat
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import JOURNAL, parse_lines
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.environments.commands.processes import DATA_PREFIX, find_marked, read_process_stat
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import JOURNAL, parse_lines
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.model import Verdict
 
 PROMISED_S = 1.0
 """The time within which a watchdog is promised to have rolled back."""

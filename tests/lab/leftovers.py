@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.network.namespaces import DEVICE
+from meshkit_chaos.environments.network.isolated.namespaces import DEVICE
 
 LEFTOVERS_PROPERTY = "lab leftovers"
 _PROC, _CGROUPS = Path("/proc"), Path("/sys/fs/cgroup")

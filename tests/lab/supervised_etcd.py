@@ -18,7 +18,7 @@ import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
-from meshkit_chaos.environments.process_lookup_by_marker import read_process_stat
+from meshkit_chaos.environments.commands.processes import read_process_stat
 from meshkit_chaos.environments.supervisor_lever import connect_supervisord
 
 MEMBERS = ("etcd-1", "etcd-2", "etcd-3")

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 import pytest
 from lab_runs import WAIT_TIMEOUT_S, Sandbox
 
-from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE
-from meshkit_chaos.judge.machine_load import MACHINE_RESOURCES_ID
+from meshkit_chaos.run.targets.per_run import MACHINE_VARIABLE
+from meshkit_chaos.verdict.validity.machine_load import MACHINE_RESOURCES_ID
 
 _BURNERS_PER_CPU = 4
 """The number of busy-loop processes per CPU."""

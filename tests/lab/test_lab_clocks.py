@@ -8,7 +8,7 @@ import pytest
 from lab_runs import Sandbox, as_json
 from lease_mesh import write_wall_clock_lease_mesh
 
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
 
 pytestmark = [
     pytest.mark.slow,

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import pytest
 from lab_runs import LabRun, Sandbox, assert_passed, assert_undone, let_pass
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 
 @dataclass(frozen=True)

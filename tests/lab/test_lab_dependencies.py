@@ -13,7 +13,7 @@ from lab_runs import WAIT_TIMEOUT_S, Sandbox, wait_for
 from test_lab_crashes import kill_both
 from test_lab_persistent_environment import read_env_status
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [
     pytest.mark.slow,

@@ -14,10 +14,10 @@ import pytest
 from lab_runs import Sandbox
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.environments.kinds.process.member_impairments import describe_unsupported_faults
-from meshkit_chaos.input_files import load_environment_file
+from meshkit_chaos.environments.kinds.process.impairments import describe_unsupported_faults
 from meshkit_chaos.plan import capabilities_of, make_plan
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.scenario.input_files import load_environment_file
+from meshkit_chaos.scenario.loading import load_scenarios
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 EXAMPLES = Path(__file__).parents[2] / "examples"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from lab_runs import Sandbox, assert_passed
 
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = pytest.mark.slow
 _FAULT_FREE_SCENARIO = """  - id: by-itself

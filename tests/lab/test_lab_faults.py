@@ -6,7 +6,7 @@ import pytest
 from lab_runs import Sandbox, assert_passed
 from test_lab_network import networked, possible  # noqa: F401  # fixtures
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 SCENARIOS = """
   - id: every-link

@@ -11,7 +11,7 @@ import pytest
 from lab_disk import SmallDisk, small_disk
 from lab_runs import Sandbox, assert_undone, wait_for
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 
 @pytest.fixture

@@ -23,8 +23,8 @@ from lab_runs import (
     wait_for,
 )
 
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import JOURNAL
 
 
 @pytest.mark.slow

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 from test_lab_network import possible  # noqa: F401  # the fixture
 
-from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.base.clock import SystemClock, ulid
 from meshkit_chaos.environments.fingerprints import diff_fingerprints
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.faults import CATALOGUE, Aim
-from meshkit_chaos.run.fault_rollback_verification import run_undo_calls
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
+from meshkit_chaos.run.rollback.undo import run_undo_calls
+from meshkit_chaos.scenario.loading import load_environment
 from meshkit_chaos.slo import Duration
 
 CADDYFILE = """

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from lab_runs import JOURNAL_READ_DELAY_S, LabRun, Sandbox, assert_undone, let_pass
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 _ROOT = Path(__file__).parents[2]
 _SHADOWING_MODULES = ("json", "meshkit_chaos", "msgspec", "signal", "select", "asyncio", "sitecustomize", "usercustomize")

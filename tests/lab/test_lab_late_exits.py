@@ -6,7 +6,7 @@ import pytest
 from lab_runs import Sandbox
 from versioned_servers import ONE, add_set_workload, write_project
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = pytest.mark.slow
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from lab_runs import LabRun, Sandbox
 
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.reader import read_record
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 EXAMPLE = Path(__file__).parents[2] / "examples" / "etcd-load"

@@ -13,12 +13,12 @@ import pytest
 from lab_runs import Sandbox, assert_undone, let_pass
 
 from meshkit_chaos import conformance as kit
-from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.base.clock import SystemClock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.faults import CATALOGUE, LeverCall
-from meshkit_chaos.input_files import load_environment_file
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.scenario.input_files import load_environment_file
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 EXAMPLE = Path(__file__).parents[2] / "examples" / "etcd"

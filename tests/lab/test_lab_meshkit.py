@@ -13,7 +13,7 @@ import yaml
 from lab_runs import Sandbox
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.authoring.scenario_pack_lookup import find_pack
+from meshkit_chaos.authoring.packs import find_pack
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 PACK = find_pack("meshkit").read_files()

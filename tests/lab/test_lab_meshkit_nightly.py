@@ -20,9 +20,9 @@ from fake_github import FakeGitHub
 from fake_slack import FakeSlack
 from threaded_server import serve_in_thread
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
+from meshkit_chaos.verdict.model import Verdict
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 SOURCE = "src/MeshKit.Host/host.c"

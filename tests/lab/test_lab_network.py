@@ -13,13 +13,13 @@ import pytest
 from lab_runs import WAIT_TIMEOUT_S, LabRun, Sandbox, as_json, assert_passed, assert_undone, wait_for
 from test_lab_crashes import kill_both
 
-from meshkit_chaos.environments.environment_from_saved_state import open_environment
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.kinds.reopen import open_environment
+from meshkit_chaos.environments.network.isolated.client import require_network_support
+from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.faults import SWITCH
-from meshkit_chaos.network.namespace_control_client import require_network_support
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.scenario.environment_file_model import NetworkSettings
+from meshkit_chaos.scenario.environment.model import NetworkSettings
+from meshkit_chaos.verdict.journal import events as ev
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "network"))
 from network_traces import NetworkTraces  # the tests of the network look for the same traces

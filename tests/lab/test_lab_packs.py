@@ -13,10 +13,10 @@ from typing import NamedTuple
 import pytest
 from lab_runs import Sandbox
 
-from meshkit_chaos.authoring.scenario_pack_lookup import list_packs
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.json_codec import decode
-from meshkit_chaos.judge.verdict_and_finding_types import UNDECIDED
+from meshkit_chaos.authoring.packs import list_packs
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.slo.json_codec import decode
+from meshkit_chaos.verdict.model import UNDECIDED
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(5400)]
 _WITHIN_S = 3000.0

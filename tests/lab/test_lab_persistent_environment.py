@@ -13,7 +13,7 @@ import pytest
 from lab_runs import WAIT_TIMEOUT_S, LabRun, Sandbox, as_json, assert_passed, wait_for
 from test_lab_crashes import kill_both
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = pytest.mark.slow  # these tests keep real processes running
 

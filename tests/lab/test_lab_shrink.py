@@ -8,8 +8,8 @@ import re
 import pytest
 from lab_runs import Sandbox
 
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.campaign.shrink_attempt_runner import TRIES, read_shrink_log
+from meshkit_chaos.run.searches.shrink_attempts import TRIES, read_shrink_log
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 SCENARIO = """

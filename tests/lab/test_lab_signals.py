@@ -10,7 +10,7 @@ import pytest
 from lab_runs import Sandbox, assert_undone, wait_for
 from lab_yaml_files import shorten_deadlines
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 
 @pytest.mark.parametrize(

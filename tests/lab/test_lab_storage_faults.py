@@ -10,7 +10,7 @@ import pytest
 import yaml
 from lab_runs import Sandbox, wait_for
 
-from meshkit_chaos.environments.kinds.process.loop_mounted_disk import disks_unavailable_reason, mounted_below
+from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason, mounted_below
 
 pytestmark = [
     pytest.mark.slow,

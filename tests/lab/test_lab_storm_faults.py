@@ -19,7 +19,7 @@ from lease_mesh import replace_etcd_with_lease_mesh
 from leftovers import LEFTOVERS_PROPERTY, MachineSnapshot
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.environments.kinds.process.member_impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
 from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
 
 _SEEDS = "MESHKIT_CHAOS_STORM_FAULTS"

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from lab_runs import Sandbox
 
-from meshkit_chaos.environments.kinds.process.loop_mounted_disk import disks_unavailable_reason
+from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(300)]
 NEEDS_DISKS = pytest.mark.skipif(bool(disks_unavailable_reason()), reason="needs root")

@@ -10,7 +10,7 @@ import pytest
 import yaml
 from lab_runs import Sandbox
 
-from meshkit_chaos.campaign.result_loader import read_results
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 # The server exits if it cannot accept a connection.

@@ -21,16 +21,16 @@ import yaml
 from lab_runs import Sandbox, assert_passed, wait_for
 from versioned_servers import ALL, BACK, ONE, URL, add_set_workload, starts, write_project, write_server
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.execution.last_release import with_last_release
-from meshkit_chaos.history.result_to_stored_values import deployed_executables, past_objectives
-from meshkit_chaos.input_files import load_environment_if_valid
-from meshkit_chaos.project.release_tags import describe_other_candidates, list_releases
-from meshkit_chaos.run.owner_changes import OwnerChanges
-from meshkit_chaos.run.rollback_after_crash import RecoveryOptions, read_events, undo_run
-from meshkit_chaos.run.version_restoration import DATA_NOT_CHECKED
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.history.importing.values import deployed_executables, past_objectives
+from meshkit_chaos.run.builds.last_release import with_last_release
+from meshkit_chaos.run.rollback.after_crash import RecoveryOptions, read_events, undo_run
+from meshkit_chaos.run.rollback.owner_changes import OwnerChanges
+from meshkit_chaos.run.rollback.versions import DATA_NOT_CHECKED
+from meshkit_chaos.scenario.input_files import load_environment_if_valid
+from meshkit_chaos.scenario.project.release_tags import describe_other_candidates, list_releases
+from meshkit_chaos.verdict.journal import events as ev
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 nightly = pytest.mark.nightly

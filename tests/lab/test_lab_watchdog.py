@@ -14,24 +14,24 @@ from pathlib import Path
 import pytest
 from lab_runs import LabRun, Sandbox, assert_undone, let_pass, wait_for
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.process_lookup_by_marker import pidfd_open
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.commands.processes import pidfd_open
 from meshkit_chaos.faults import Resume
-from meshkit_chaos.run.watchdog_main import HeartbeatMonitor, _watch_runner, earliest_deadline
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run.rollback.watchdog import HeartbeatMonitor, _watch_runner, earliest_deadline
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
 
 RUNNER_THAT_FORKS = """
 import os, sys
 from pathlib import Path
-from meshkit_chaos.input_files import load_scenarios_and_environment
-from meshkit_chaos.clock import SystemClock, boot_id, ulid
+from meshkit_chaos.scenario.input_files import load_scenarios_and_environment
+from meshkit_chaos.base.clock import SystemClock, boot_id, ulid
 from meshkit_chaos.plan import capabilities_of
-from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import Journal
+from meshkit_chaos.environments.commands.processes import MARKER_VARIABLE
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import Journal
 from meshkit_chaos.plan import make_plan
-from meshkit_chaos.run.watchdog_heartbeat_client import Watchdog
+from meshkit_chaos.run.rollback.watchdog_client import Watchdog
 
 folder, file, gate = Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3]
 scenarios, described, _ = load_scenarios_and_environment(file, None)
@@ -200,7 +200,7 @@ def test_retried_revert_has_a_new_deadline() -> None:
 
 def test_watchdog_without_a_runner_exits_with_an_error(tmp_path: Path) -> None:
     """If neither the runner nor its journal exists, the watchdog exits by itself with a non-zero code."""
-    words = [sys.executable, "-P", "-m", "meshkit_chaos.run.watchdog_main", str(tmp_path), "2147483646", "1", "--"]
+    words = [sys.executable, "-P", "-m", "meshkit_chaos.run.rollback.watchdog", str(tmp_path), "2147483646", "1", "--"]
     done = subprocess.run(words, capture_output=True, timeout=300, check=False)
     assert done.stdout == b"ready\n"
     assert done.returncode != 0

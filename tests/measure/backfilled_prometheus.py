@@ -20,21 +20,21 @@ from metric_source_harness import MS, SECOND, LoopClock, SourceOutput, make_serv
 from synthetic_outages import MEMBERS, QUERIES, Sample, SyntheticOutage
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request
-from meshkit_chaos.metric_collection.metrics_server_interface import (
+from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request
+from meshkit_chaos.environments.sampling.servers.interface import (
     FetchResult,
     RawSeries,
     RequestFailure,
     ServerInfo,
     SourceWindow,
 )
-from meshkit_chaos.metric_collection.metrics_server_poller import ExternalSource, FetchConfig
-from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession
-from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi
-from meshkit_chaos.metric_collection.promql_selector_builder import build_selectors, required_history_ns
-from meshkit_chaos.promql import label, parse
-from meshkit_chaos.scenario.metrics_server_settings import ExternalMetrics, ServerAccess
+from meshkit_chaos.environments.sampling.servers.poller import ExternalSource, FetchConfig
+from meshkit_chaos.environments.sampling.servers.prometheus import PrometheusApi
+from meshkit_chaos.environments.sampling.servers.requests import ServerSession
+from meshkit_chaos.environments.sampling.servers.selectors import build_selectors, required_history_ns
+from meshkit_chaos.scenario.environment.settings import ExternalMetrics, ServerAccess
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.promql import label, parse
 
 EPOCH = 1_767_225_600 * SECOND
 GROUP_SPACING = 12 * 3600 * SECOND

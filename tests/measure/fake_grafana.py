@@ -20,8 +20,8 @@ from urllib.parse import unquote, urlencode
 
 import httpx2
 
-from meshkit_chaos.clock import Clock
-from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request
+from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request
 
 _ALLOWED_POST_PATHS: Final = frozenset(
     {"api/v1/query", "api/v1/query_range", "api/v1/series", "api/v1/labels", "api/v1/query_exemplars"}

@@ -12,11 +12,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from meshkit_chaos.clock import Clock
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
-from meshkit_chaos.promql import Selector, parse
-from meshkit_chaos.promql.series_and_storage_types import Labels, Series, is_stale, label
-from meshkit_chaos.promql.series_selection import Selection
+from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
+from meshkit_chaos.slo.promql import Selector, parse
+from meshkit_chaos.slo.promql.selection import Selection
+from meshkit_chaos.slo.promql.storage import Labels, Series, is_stale, label
 
 _NS_PER_MS: Final = 10**6
 _RANGE_QUERY: Final = re.compile(r"(?P<selector>.+)\[(?P<ms>\d+)ms\]", re.DOTALL)

@@ -12,8 +12,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request, serve_on_loopback
 
 MEMBERS = ("n1", "n2", "n3")
 _ENVIRONMENT = """version: 1

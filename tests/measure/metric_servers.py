@@ -14,7 +14,7 @@ from typing import Literal
 
 import httpx2
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request, serve_on_loopback
 
 Kind = Literal["prometheus", "victoria-metrics"]
 READY = {"prometheus": "/-/ready", "victoria-metrics": "/health"}

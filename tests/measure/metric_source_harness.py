@@ -12,18 +12,18 @@ import httpx2
 from fake_prometheus import FakePrometheus
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.metric_collection.loopback_http_server import Handler, Request
-from meshkit_chaos.metric_collection.metrics_server_interface import SourceApi
-from meshkit_chaos.metric_collection.metrics_server_poller import ExternalSource, FetchConfig
-from meshkit_chaos.metric_collection.metrics_server_requests import ServerClient, ServerSession, SourceSecrets
-from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi
-from meshkit_chaos.metric_collection.promql_selector_builder import build_selectors
-from meshkit_chaos.promql import make_labels, parse
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import Round, TimedSamples
-from meshkit_chaos.scenario.metrics_server_settings import ExternalMetrics, ServerAccess
+from meshkit_chaos.environments.network.loopback_server import Handler, Request
+from meshkit_chaos.environments.sampling.servers.interface import SourceApi
+from meshkit_chaos.environments.sampling.servers.poller import ExternalSource, FetchConfig
+from meshkit_chaos.environments.sampling.servers.prometheus import PrometheusApi
+from meshkit_chaos.environments.sampling.servers.requests import ServerClient, ServerSession, SourceSecrets
+from meshkit_chaos.environments.sampling.servers.selectors import build_selectors
+from meshkit_chaos.scenario.environment.settings import ExternalMetrics, ServerAccess
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.promql import make_labels, parse
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round, TimedSamples
 
 SECOND = 10**9
 MS = 10**6

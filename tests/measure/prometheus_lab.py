@@ -11,18 +11,18 @@ from typing import Final
 import pytest
 from metric_servers import HOW_TO_INSTALL, is_installed, run_metric_server, wait_until_server_ready
 
-from meshkit_chaos.clock import Clock, ulid
+from meshkit_chaos.base.clock import Clock, ulid
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_spec_resolution import lab_folder
-from meshkit_chaos.environments.persistent_registry import environment_folder
-from meshkit_chaos.execution.environment_per_run import build_sampler, compute_environment_class
-from meshkit_chaos.execution.prometheus_grafana_setup import build_grafana_annotator
+from meshkit_chaos.environments.kinds.process.specs import lab_folder
+from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.stored_run_reader import read_record
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.run.engine.single_run import RunSetup, run_once
+from meshkit_chaos.run.targets.monitoring import build_grafana_annotator
+from meshkit_chaos.run.targets.per_run import build_sampler, compute_environment_class
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record
 
 LAB: Final = "etcd-prometheus"
 

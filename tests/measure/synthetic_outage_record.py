@@ -6,12 +6,12 @@ from metric_source_harness import SECOND, SourceOutput
 from synthetic_outages import MEMBERS, QUERIES, SyntheticOutage
 
 from meshkit_chaos.faults import Kill, Start
-from meshkit_chaos.plan.graph_node_types import Capabilities, InjectNode, Plan
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription
+from meshkit_chaos.plan.nodes import Capabilities, InjectNode, Plan
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import BlastRadius, FaultStep, Rollback, Scenario, SteadyState, Target
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
 
 
 def objectives_of(past: SyntheticOutage) -> tuple[Objective, Objective]:

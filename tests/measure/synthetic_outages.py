@@ -15,7 +15,7 @@ from functools import cached_property
 from random import Random
 from typing import Literal
 
-from meshkit_chaos.promql import Labels, make_labels
+from meshkit_chaos.slo.promql import Labels, make_labels
 
 MS = 10**6
 SECOND = 10**9

@@ -7,11 +7,11 @@ from collections import defaultdict
 
 import pytest
 
-from meshkit_chaos.metric_collection import prometheus_sample_grouping
-from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
-from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.promql.series_and_storage_types import make_labels
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.environments.sampling.servers import rounds
+from meshkit_chaos.environments.sampling.servers.interface import RawSeries
+from meshkit_chaos.environments.sampling.servers.rounds import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.slo.promql.storage import make_labels
+from meshkit_chaos.verdict.journal.sample_store import Recorder
 from thoroughness import examples
 
 MS = 10**6
@@ -66,8 +66,8 @@ def assemble_rounds(seed: int) -> tuple:
 def test_batched_and_unbatched_assembly_give_the_same_record(monkeypatch: pytest.MonkeyPatch) -> None:
     """The records are identical bit for bit, wherever a batch ends."""
     seeds = range(examples(300))
-    monkeypatch.setattr(prometheus_sample_grouping, "_SLOTS_PER_BATCH", 100)
+    monkeypatch.setattr(rounds, "_SLOTS_PER_BATCH", 100)
     at_once = [assemble_rounds(seed) for seed in seeds]
-    monkeypatch.setattr(prometheus_sample_grouping, "_SLOTS_PER_BATCH", 10**9)
+    monkeypatch.setattr(rounds, "_SLOTS_PER_BATCH", 10**9)
     for seed, record in zip(seeds, at_once, strict=True):
         assert assemble_rounds(seed) == record, seed

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.metric_collection import exposition_parser
-from meshkit_chaos.metric_collection.exposition_parser import MetricFilter, ParsedPage, parse_page
-from meshkit_chaos.promql.series_and_storage_types import make_labels
+from meshkit_chaos.environments.sampling.scrape import parser
+from meshkit_chaos.environments.sampling.scrape.parser import MetricFilter, ParsedPage, parse_page
+from meshkit_chaos.slo.promql.storage import make_labels
 
 ALL = MetricFilter(None)
 
@@ -192,10 +192,10 @@ def test_openmetrics_requires_eof_marker() -> None:
 
 def test_rejects_pages_over_the_size_or_sample_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     """A page over a limit gives no samples, because no part of it counts as evidence."""
-    monkeypatch.setattr(exposition_parser, "MAX_SAMPLES", 2)
+    monkeypatch.setattr(parser, "MAX_SAMPLES", 2)
     assert parse_page(b"a 1\nb 2\nc 3\n", ALL).samples == []
     assert "more than 2" in parse_page(b"a 1\nb 2\nc 3\n", ALL).problems[0]
-    monkeypatch.setattr(exposition_parser, "MAX_PAGE_BYTES", 4)
+    monkeypatch.setattr(parser, "MAX_PAGE_BYTES", 4)
     assert parse_page(b"a 1\nb 2\n", ALL) == ParsedPage(samples=[], problems=("the page has 8 bytes, but the limit is 4",))
 
 

@@ -12,9 +12,9 @@ import httpx2
 import pytest
 from metric_servers import HOW_TO_INSTALL, is_installed, run_metric_server, wait_until_server_ready
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.metric_collection.exposition_parser import MetricFilter, parse_page
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.environments.sampling.scrape.parser import MetricFilter, parse_page
 
 pytestmark = pytest.mark.slow
 PAGES = 800

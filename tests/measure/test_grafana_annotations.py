@@ -13,14 +13,14 @@ from fake_prometheus import FakePrometheus
 from metric_source_harness import SECOND, make_server_client
 from test_grafana_source import SOURCES, TOKEN, with_token
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.grafana_annotations import Annotator
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
-from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.network.loopback_server import HttpResponse
+from meshkit_chaos.environments.sampling.servers.annotations import Annotator
+from meshkit_chaos.environments.sampling.servers.requests import ServerSession
 from meshkit_chaos.plan import Capabilities, make_plan
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.verdict.journal import events as ev
 
 DEMO = files("meshkit_chaos") / "demo"
 CLOCK = ManualClock(monotonic_ns=50 * SECOND)

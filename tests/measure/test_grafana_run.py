@@ -12,12 +12,12 @@ from fake_grafana import Datasource, FakeGrafana, forward_to
 from metric_servers import free_port
 from prometheus_lab import deploy_lab, run_in_lab, skip_unless_lab_available
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.metric_collection.loopback_http_server import serve_on_loopback
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
-from meshkit_chaos.run_journal.completed_run_data import Record, fault_windows
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.network.loopback_server import serve_on_loopback
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import JOURNAL
+from meshkit_chaos.verdict.journal.record import Record, fault_windows
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(180)]
 TOKEN = "glsa_for-this-test-only"

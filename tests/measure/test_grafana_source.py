@@ -20,19 +20,19 @@ from metric_source_harness import (
 )
 from virtual_time import VirtualLoop
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.metric_collection.grafana_frames import (
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request
+from meshkit_chaos.environments.sampling.servers.grafana import (
     GrafanaProxy,
     GrafanaQuery,
     UnusableResponse,
     create_grafana_api,
     parse_frames,
 )
-from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request
-from meshkit_chaos.metric_collection.metrics_server_interface import SourceWindow
-from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.scenario.metrics_server_settings import GrafanaSettings
+from meshkit_chaos.environments.sampling.servers.interface import SourceWindow
+from meshkit_chaos.environments.sampling.servers.requests import ServerSession
+from meshkit_chaos.scenario.environment.settings import GrafanaSettings
+from meshkit_chaos.verdict.journal import events as ev
 
 TOKEN = "glsa_a-service-account"
 PHASES = {"a": 100, "b": 350, "c": 600}

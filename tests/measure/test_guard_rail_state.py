@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.metric_collection.guard_rail_state import GuardRailState, IndicatorReading
+from meshkit_chaos.environments.sampling.guard_rails import GuardRailState, IndicatorReading
 from meshkit_chaos.slo import Duration, Goodness
 
 S = 10**9

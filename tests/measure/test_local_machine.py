@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.metric_collection.machine_load import LocalMachine
-from meshkit_chaos.promql.series_and_storage_types import label
-from meshkit_chaos.run_journal.sample_rows import (
+from meshkit_chaos.environments.sampling.machine_load import LocalMachine
+from meshkit_chaos.slo.promql.storage import label
+from meshkit_chaos.verdict.journal.samples import (
     CPU_SECONDS,
     DISK_BYTES,
     MEMBER_WAIT_SECONDS,

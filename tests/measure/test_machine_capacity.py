@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.metric_collection.host_member_capacity_estimate import MEMBERS_PER_CPU, detect_capacity
+from meshkit_chaos.environments.sampling.capacity import MEMBERS_PER_CPU, detect_capacity
 
 
 def test_capacity_scales_with_available_cpus(tmp_path: Path) -> None:

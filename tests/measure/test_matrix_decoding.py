@@ -11,8 +11,8 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from meshkit_chaos.metric_collection.metrics_server_interface import DECODE_ERRORS, RawSeries, SourceWindow
-from meshkit_chaos.metric_collection.prometheus_matrix import (
+from meshkit_chaos.environments.sampling.servers.interface import DECODE_ERRORS, RawSeries, SourceWindow
+from meshkit_chaos.environments.sampling.servers.matrix import (
     NotMatrixError,
     _decode_samples_fast,
     _decode_samples_slow,

@@ -10,13 +10,13 @@ import httpx2
 import pytest
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.environments.kinds.simulated.etcd_http_responses import SimulatedHttpClient
-from meshkit_chaos.indicators import IndicatorTracker, JournalFacts
-from meshkit_chaos.metric_collection.metrics_page_fetcher import ScrapeFailure, fetch_page
-from meshkit_chaos.metric_collection.prober import Prober
-from meshkit_chaos.network.pausable_request_timeout import pause_stopwatch, register_relay, report_tool_failure
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.environments.kinds.simulated.http import SimulatedHttpClient
+from meshkit_chaos.environments.network.timeouts import pause_stopwatch, register_relay, report_tool_failure
+from meshkit_chaos.environments.sampling.prober import Prober
+from meshkit_chaos.environments.sampling.scrape.fetcher import ScrapeFailure, fetch_page
 from meshkit_chaos.slo import Band, CheckResult, Duration, Indicator, Probe, TcpCheck
+from meshkit_chaos.verdict.indicators import IndicatorTracker, JournalFacts
+from meshkit_chaos.verdict.journal.sample_store import Recorder
 
 MS = 10**6
 FROZEN = math.inf

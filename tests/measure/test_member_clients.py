@@ -11,14 +11,14 @@ import httpx2
 import pytest
 from certificates import create_certificates, server_tls_context
 
-from meshkit_chaos.environments.http_tcp_command_checks import run_check
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.metric_collection.metrics_page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
-from meshkit_chaos.network.http_connection_pool import _Stream
-from meshkit_chaos.network.member_http_clients import member_client, require_usable_certificates
-from meshkit_chaos.scenario.metrics_server_settings import TlsFiles
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.members.checks import run_check
+from meshkit_chaos.environments.network.http_clients import member_client, require_usable_certificates
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.environments.network.pool import _Stream
+from meshkit_chaos.environments.sampling.scrape.fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
+from meshkit_chaos.scenario.environment.settings import TlsFiles
+from meshkit_chaos.scenario.loading import load_environment
 from meshkit_chaos.slo import Duration, HttpCheck
 
 WITHIN = Duration(10 * 10**9)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.metric_collection.exposition_parser import MetricFilter, StableBlocks, parse_page
+from meshkit_chaos.environments.sampling.scrape.parser import MetricFilter, StableBlocks, parse_page
 
 NAMES = frozenset({"wanted"})
 LINES = [f'other{{n="{number}"}} {number}' if number % 10 else f'wanted{{n="{number}"}} 1' for number in range(40)]

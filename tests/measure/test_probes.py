@@ -12,11 +12,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.metric_collection.prober import Prober, RunCheck
-from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples
-from meshkit_chaos.run_journal.sample_rows import Round
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.environments.sampling.prober import Prober, RunCheck
 from meshkit_chaos.slo import Check, CheckResult, Duration, Probe, TcpCheck
+from meshkit_chaos.verdict.journal.sample_store import MemberSamples
+from meshkit_chaos.verdict.journal.samples import Round
 from thoroughness import examples
 
 MS = 10**6

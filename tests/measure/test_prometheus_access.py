@@ -15,19 +15,19 @@ from fake_prometheus import FakePrometheus
 from metric_source_harness import make_external_metrics, make_server_client
 from misbehaving_targets import closed_address
 
-from meshkit_chaos.clock import ManualClock, SystemClock
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.metric_collection.metrics_server_connection import ServerConnection
-from meshkit_chaos.metric_collection.metrics_server_interface import FetchResult, RequestFailure, SourceWindow
-from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession, SourceSecrets, open_server_client
-from meshkit_chaos.metric_collection.prometheus_api import PrometheusApi
-from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
-from meshkit_chaos.network.member_http_clients import tls_context
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.scenario.metrics_server_settings import BasicAuth, Flavour, SecretRef, ServerAccess, TlsFiles
+from meshkit_chaos.base.clock import ManualClock, SystemClock
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.network.http_clients import tls_context
+from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.environments.sampling.coordinator import Sampler
+from meshkit_chaos.environments.sampling.servers.connection import ServerConnection
+from meshkit_chaos.environments.sampling.servers.interface import FetchResult, RequestFailure, SourceWindow
+from meshkit_chaos.environments.sampling.servers.prometheus import PrometheusApi
+from meshkit_chaos.environments.sampling.servers.requests import ServerSession, SourceSecrets, open_server_client
+from meshkit_chaos.scenario.environment.settings import BasicAuth, Flavour, SecretRef, ServerAccess, TlsFiles
 from meshkit_chaos.slo import Band, Check, CheckResult, Duration, Indicator
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.verdict.journal import events as ev
 
 T = TypeVar("T")
 SECOND = 10**9

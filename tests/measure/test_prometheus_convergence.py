@@ -17,17 +17,17 @@ from metric_servers import free_port
 from msgspec import structs
 from prometheus_lab import deploy_lab, run_in_lab, skip_unless_lab_available
 
-from meshkit_chaos.clock import Clock, SystemClock
+from meshkit_chaos.base.clock import Clock, SystemClock
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.judge.indicator_series import sampling_interval, series_of, to_readings
-from meshkit_chaos.judge.recovery_time_estimator import unsampled_time
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.metric_collection.scrape_and_probe_coordinator import Sampler
+from meshkit_chaos.environments.sampling.coordinator import Sampler
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.sample_rows import Samples
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.journal.samples import Samples
+from meshkit_chaos.verdict.objectives.estimator import unsampled_time
+from meshkit_chaos.verdict.series import sampling_interval, series_of, to_readings
 
 RUNS = int(os.environ.get("MESHKIT_CHAOS_CONVERGENCE_RUNS", "3"))
 MS = 10**6

@@ -13,8 +13,8 @@ from metric_servers import HOW_TO_INSTALL, is_installed
 from synthetic_outage_record import record_of
 from synthetic_outages import SyntheticOutage, generate_outage
 
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict_and_finding_types import Finding
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.model import Finding
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 OUTAGES = 300

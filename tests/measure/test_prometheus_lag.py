@@ -9,23 +9,23 @@ import pytest
 from msgspec import structs
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.errors import CannotRun, JournalDamaged
-from meshkit_chaos.indicators import JournalFacts
-from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.base.errors import CannotRun, JournalDamaged
+from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.plan import Capabilities, Plan, UntilNode, make_plan
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.promql.series_and_storage_types import is_stale
-from meshkit_chaos.run import state_machine_messages as do
-from meshkit_chaos.run.live_indicators import LiveIndicators
-from meshkit_chaos.run.state_machine import State, step
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_block_codec import Block, decode_block, encode_block
-from meshkit_chaos.run_journal.sample_rows import Round, TimedSamples
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.run.engine import messages as do
+from meshkit_chaos.run.engine.live_indicators import LiveIndicators
+from meshkit_chaos.run.engine.state_machine import State, step
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 from meshkit_chaos.slo import Band, Duration, Indicator, Probe, TcpCheck
+from meshkit_chaos.slo.json_codec import decode, encode
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.slo.promql.storage import is_stale
+from meshkit_chaos.verdict.indicators import JournalFacts
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.sample_codec import Block, decode_block, encode_block
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round, TimedSamples
 
 S = 10**9
 DEMO = files("meshkit_chaos") / "demo"

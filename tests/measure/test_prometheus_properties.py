@@ -7,11 +7,11 @@ from itertools import pairwise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries, SourceWindow
-from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.metric_collection.promql_selector_builder import build_selectors, health_selector, split_window
-from meshkit_chaos.metric_collection.remote_clock_offset import ClockOffset, ClockReading
-from meshkit_chaos.promql import make_labels, parse
+from meshkit_chaos.environments.sampling.servers.clock_offset import ClockOffset, ClockReading
+from meshkit_chaos.environments.sampling.servers.interface import RawSeries, SourceWindow
+from meshkit_chaos.environments.sampling.servers.rounds import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.environments.sampling.servers.selectors import build_selectors, health_selector, split_window
+from meshkit_chaos.slo.promql import make_labels, parse
 from thoroughness import examples
 
 SECOND = 10**9

@@ -14,14 +14,14 @@ from fake_grafana import Datasource, FakeGrafana, forward_to
 from metric_servers import HOW_TO_INSTALL, Kind, is_installed, run_metric_server, serve_members, wait_until_server_ready
 from metric_source_harness import SourceOutput
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.metric_collection.loopback_http_server import serve_on_loopback
-from meshkit_chaos.metric_collection.metrics_server_connection import ServerConnection
-from meshkit_chaos.promql import evaluate, parse, to_single_number
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.sample_rows import TimedSamples
-from meshkit_chaos.scenario.metrics_server_settings import ExternalMetrics, GrafanaSettings, SecretRef, ServerAccess
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.network.loopback_server import serve_on_loopback
+from meshkit_chaos.environments.sampling.servers.connection import ServerConnection
+from meshkit_chaos.scenario.environment.settings import ExternalMetrics, GrafanaSettings, SecretRef, ServerAccess
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.promql import evaluate, parse, to_single_number
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.samples import TimedSamples
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 MS = 10**6

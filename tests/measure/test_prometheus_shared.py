@@ -21,9 +21,9 @@ from fake_grafana import forward_to
 from known_mesh import MEMBERS, KnownMesh, known_mesh
 from metric_servers import HOW_TO_INSTALL, is_installed, run_metric_server, wait_until_server_ready
 
-from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request, serve_on_loopback
-from meshkit_chaos.run_journal.completed_run_data import phase_spans
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import phase_spans
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SECOND = 10**9

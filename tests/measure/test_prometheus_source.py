@@ -10,10 +10,10 @@ from fake_prometheus import FakePrometheus
 from metric_source_harness import MS, SECOND, ScrapedMesh, make_external_metrics, run_source
 from virtual_time import VirtualLoop
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
-from meshkit_chaos.promql import NoData, evaluate, make_labels, parse, to_single_number
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.promql import NoData, evaluate, make_labels, parse, to_single_number
+from meshkit_chaos.verdict.journal import events as ev
 
 PHASES = {"a": 100, "b": 350, "c": 600}
 QUERY = parse("sum(leads)")

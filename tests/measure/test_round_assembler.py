@@ -11,12 +11,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
-from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.promql import NoData, evaluate, make_labels, parse, to_single_number
-from meshkit_chaos.promql.series_and_storage_types import Labels
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import Round, TimedSamples
+from meshkit_chaos.environments.sampling.servers.interface import RawSeries
+from meshkit_chaos.environments.sampling.servers.rounds import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.slo.promql import NoData, evaluate, make_labels, parse, to_single_number
+from meshkit_chaos.slo.promql.storage import Labels
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round, TimedSamples
 from thoroughness import examples
 
 MS = 10**6

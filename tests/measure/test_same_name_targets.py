@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
-from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.promql import evaluate, make_labels, parse, to_single_number
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.environments.sampling.servers.interface import RawSeries
+from meshkit_chaos.environments.sampling.servers.rounds import ClockMap, RoundAssembler, ScrapeSchedule
+from meshkit_chaos.slo.promql import evaluate, make_labels, parse, to_single_number
+from meshkit_chaos.verdict.journal.sample_store import Recorder
 
 SECOND = 10**9
 

@@ -11,15 +11,15 @@ import pytest
 from misbehaving_targets import Behaviour, never_respond, respond_with, serve_target
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.clock import Clock, SystemClock
-from meshkit_chaos.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
-from meshkit_chaos.metric_collection import Sampler, build_metric_filter, unique_probes
-from meshkit_chaos.metric_collection import parse_page as read_page
-from meshkit_chaos.promql import evaluate, is_stale, parse
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.sample_block_codec import decode_block, encode_block, join_blocks
-from meshkit_chaos.run_journal.sample_rows import Round
+from meshkit_chaos.base.clock import Clock, SystemClock
+from meshkit_chaos.environments.sampling import Sampler, build_metric_filter, unique_probes
+from meshkit_chaos.environments.sampling import parse_page as read_page
 from meshkit_chaos.slo import Band, Check, CheckResult, Duration, Indicator, IndicatorKind, Probe, TcpCheck
+from meshkit_chaos.slo.promql import evaluate, is_stale, parse
+from meshkit_chaos.verdict.indicators import IndicatorPoint, IndicatorTracker, JournalFacts
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.sample_codec import decode_block, encode_block, join_blocks
+from meshkit_chaos.verdict.journal.samples import Round
 
 T = TypeVar("T")
 SECOND = Duration.parse("1s")

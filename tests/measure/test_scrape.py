@@ -24,14 +24,14 @@ from misbehaving_targets import (
 )
 from msgspec import structs
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.metric_collection.exposition_parser import MetricFilter
-from meshkit_chaos.metric_collection.metrics_page_fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
-from meshkit_chaos.metric_collection.scraper import Scraper, add_target_labels, label_scraped_samples, up_labels
-from meshkit_chaos.promql.series_and_storage_types import make_labels
-from meshkit_chaos.run_journal.in_memory_sample_store import MemberSamples
-from meshkit_chaos.run_journal.sample_rows import Round
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.sampling.scrape.fetcher import MetricsPage, ScrapeFailure, create_scrape_client, fetch_page
+from meshkit_chaos.environments.sampling.scrape.parser import MetricFilter
+from meshkit_chaos.environments.sampling.scrape.scraper import Scraper, add_target_labels, label_scraped_samples, up_labels
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.promql.storage import make_labels
+from meshkit_chaos.verdict.journal.sample_store import MemberSamples
+from meshkit_chaos.verdict.journal.samples import Round
 
 T = TypeVar("T")
 SHORT = Duration.parse("40ms")

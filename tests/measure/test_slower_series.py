@@ -11,13 +11,13 @@ from synthetic_outage_record import objectives_of, record_of
 from synthetic_outages import MEMBERS, MS, SECOND
 from test_staggered_scrape_handovers import HELD_FAULT, SERVER
 
-from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.judge.objective_evaluation_dispatch import judge_objective
-from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
-from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.environments.sampling.servers.interface import RawSeries
+from meshkit_chaos.environments.sampling.servers.rounds import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.slo import Band, Duration, Indicator
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.objectives.dispatch import judge_objective
+from meshkit_chaos.verdict.series import series_of
 
 BROKEN = (11 * SECOND, 20 * SECOND + 500 * MS)
 SLOWER = pytest.mark.parametrize(("every", "phase"), [(3, 250), (4, 1850), (5, 50)])

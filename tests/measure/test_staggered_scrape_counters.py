@@ -11,14 +11,14 @@ from msgspec import structs
 from synthetic_outage_record import objectives_of, record_of
 from synthetic_outages import MEMBERS, MS, SECOND, generate_outage
 
-from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.judge.stay_within_threshold_objectives import judge_stay
-from meshkit_chaos.metric_collection.metrics_server_interface import RawSeries
-from meshkit_chaos.metric_collection.prometheus_sample_grouping import ClockMap, RoundAssembler, ScrapeSchedule
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
+from meshkit_chaos.environments.sampling.servers.interface import RawSeries
+from meshkit_chaos.environments.sampling.servers.rounds import ClockMap, RoundAssembler, ScrapeSchedule
 from meshkit_chaos.slo import Band, Indicator, Ratio
+from meshkit_chaos.slo.promql import make_labels
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.objectives.stay import judge_stay
+from meshkit_chaos.verdict.series import series_of
 
 ERRORS = Indicator(name="i", query="mesh_errors_total", band=Band.parse("== 0"), kind="event")
 HELD_FAULT = replace(

@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from virtual_time import VirtualLoop, run_virtually
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.metric_collection.ticker import Ticker, next_due_index
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.environments.sampling.ticker import Ticker, next_due_index
 from meshkit_chaos.slo import Duration
 
 MS = 10**6

@@ -11,19 +11,19 @@ import pytest
 import yaml
 from project_sources import shipped
 
+from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
+from meshkit_chaos.ci.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.cli.pipelines_init import pipelines_command
-from meshkit_chaos.environments.kinds.compose.resource_limits import RESOURCES
-from meshkit_chaos.environments.kinds.process.member_impairments.host_capability_check import CONDITION_HANDLERS
-from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS
-from meshkit_chaos.input_files import load_environment_file
-from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.workflow_file_parser import read_definition
+from meshkit_chaos.cli.release.pipelines import pipelines_command
+from meshkit_chaos.environments.kinds.compose.faults.resources import RESOURCES
+from meshkit_chaos.environments.kinds.process.impairments.registry import CONDITION_HANDLERS
+from meshkit_chaos.faults.builtin.pressure import PRESSURE_FAULTS
 from meshkit_chaos.scenario.environment_kinds.process.kind import _REQUIREMENTS
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
+from meshkit_chaos.scenario.input_files import load_environment_file
+from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.scenario.schema.objectives import ObjectiveText
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
-from meshkit_chaos.scenario.yaml_schema.objectives import ObjectiveText
 from meshkit_chaos.slo import Form
 from meshkit_chaos.slo.objective import OBJECTIVE_TYPES
 

@@ -96,7 +96,7 @@ def test_every_module_can_be_imported_first() -> None:
     """There is no cycle of top-level imports, which would work only if the right module were imported first."""
     names = {source.module for source in shipped()}
     graph = {source.module: imported_at_once(source, names) for source in shipped()}
-    assert "meshkit_chaos.errors" in graph["meshkit_chaos.cli.app"]
+    assert "meshkit_chaos.base.errors" in graph["meshkit_chaos.cli.app"]
     TopologicalSorter(graph).prepare()
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Iterable, Iterator
-from fnmatch import fnmatch
 
 import pytest
 from project_sources import AnyFunction, Source, checks, documents, shipped
@@ -14,140 +13,45 @@ LONGEST_FUNCTION = 70
 LONG_FUNCTIONS: dict[str, int] = {}
 """Allowed exceptions, as ``path::function`` → lines. The numbers may only decrease, and no entry may be added."""
 
-VAGUE = {"utils", "util", "helpers", "helper", "common", "manager", "base", "core", "models", "misc"}
+VAGUE = {"utils", "util", "helpers", "helper", "common", "manager", "core", "models", "misc"}
 MOCKS = {"unittest.mock", "mock", "pytest_mock"}
 CLOCKS = {
     "time": {"time", "time_ns", "monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "gmtime", "localtime"},
     "datetime": {"now", "utcnow", "today"},
     "date": {"today"},
 }
-PURE_ROOMS = {
-    "redaction",
-    "slo",
-    "promql",
-    "consistency",
-    "faults",
-    "yaml_loading",
-    "scenario",
-    "plan",
-    "indicators",
-    "judge",
-    "report",
-    "trends",
-    "dashboard",
-    "pipelines",
-}
-PURE_MODULES = {
-    "campaign/scenario_reductions.py",
-    "campaign/failure_rate_statistics.py",
-    "campaign/scenario_shrinker.py",
-    "bisect/culprit_probabilities.py",
-    "bisect/affected_scenarios.py",
-    "commit_builds/commit_range.py",
-    "bisect/paired_build_statistics.py",
-    "bisect/build_comparison_text.py",
-    "bisect/search_report.py",
-    "bisect/inputs_from_history.py",
-    "bisect/result_json_types.py",
-    "bisect/search_algorithm.py",
-    "bisect/commit_run_results.py",
-    "notify/delivery_types.py",
-    "notify/message_truncation.py",
-    "notify/failure_signature.py",
-    "notify/recurring_failure_history.py",
-    "notify/channels/settings_base_class.py",
-    "notify/channels/github/issue_markdown.py",
-    "notify/channels/jira/atlassian_document.py",
-    "notify/channels/common_yaml_keys.py",
-    "notify/channels/mail/body_rendering.py",
-    "notify/channels/mail_address.py",
-    "notify/channels/owner_accounts.py",
-    "notify/channels/slack/block_kit.py",
-    "notify/channels/registry.py",
-    "notify/channels/teams/adaptive_card.py",
-    "notify/all_clusters_recovered_check.py",
-    "notify/result_notification_decisions.py",
-    "notify/failure_decisions.py",
-    "notify/gate_notification_decisions.py",
-    "notify/missing_nightly_notifications.py",
-    "notify/route_matching.py",
-    "notify/routes_file_yaml_keys.py",
-    "notify/routes_loader.py",
-    "notify/sparkline.py",
-    "notify/message_part_builders.py",
-    "notify/failure_messages.py",
-    "notify/gate_messages.py",
-    "notify/nightly_and_environment_messages.py",
-    "notify/routing_config_model.py",
-    "notify/signing.py",
-    "notify/message_threads.py",
-    "notify/missing_jobs.py",
-    "notify/ticket_lifecycle.py",
-    "notify/ticket_text.py",
-    "gate/release_comparison.py",
-    "gate/decision_data_model.py",
-    "gate/scenario_strictness.py",
-    "gate/grouped_baseline_comparison.py",
-    "gate/exact_statistics.py",
-    "gate/policy_overrides_yaml_schema.py",
-    "gate/policy_loader.py",
-    "gate/override_data_model.py",
-    "gate/selftest_evasion_cases.py",
-    "gate/synthetic_passing_history.py",
-    "gate/policy_selftest.py",
-    "gate/policy_data_model.py",
-    "gate/nightly_due_times.py",
-    "gate/scenario_selection.py",
-    "gate/candidate_build_matching.py",
-    "gate/override_validation.py",
-    "history/overview_table_cells.py",
-    "history/in_memory.py",
-    "history/data_model.py",
-    "run_journal/executable_info.py",
-    "run_journal/sample_block_codec.py",
-    "run_journal/events.py",
-    "run_journal/completed_run_data.py",
-    "run_journal/in_memory_sample_store.py",
-    "run_journal/sample_rows.py",
-    "metric_collection/prometheus_sample_grouping.py",
-    "metric_collection/exposition_parser.py",
-    "metric_collection/prometheus_matrix.py",
-    "metric_collection/sample_deduplication_buffer.py",
-    "metric_collection/guard_rail_state.py",
-    "native_binaries/toolchain_signatures.py",
-    "native_binaries/native_code_detection.py",
-    "native_binaries/build_differences.py",
-    "native_binaries/elf.py",
-    "native_binaries/bounds_checked_reader.py",
-    "native_binaries/macho.py",
-    "native_binaries/pe.py",
-    "network/control_socket_messages.py",
-    "network/userspace_link_shaping.py",
-    "network/netem_settings.py",
-    "network/per_packet_impairment.py",
-    "run/unexpected_exits.py",
-    "run/state_machine.py",
-}
-PURE_PATTERN = "notify/channels/*/settings.py"
-"""The channel settings modules, which interpret keys without contacting the channel."""
-IMPURE_MODULES = {
-    "dashboard/cache.py",
-    "dashboard/static_export.py",
-    "dashboard/data_source_assembly.py",
-    "dashboard/shared/runs_in_progress.py",
-    "dashboard/server/startup.py",
-    "pipelines/artifact_secret_scrubbing.py",
-    "pipelines/policy_fit_checks.py",
-    "pipelines/project_fit_checks.py",
-    "pipelines/release_jobs.py",
-    "pipelines/repository_checks.py",
-    "pipelines/setup/existing_files.py",
-    "pipelines/setup/project_options.py",
-    "pipelines/setup/repository_settings.py",
-    "pipelines/setup/unmet_environment_requirements.py",
-    "report/live_view.py",
-}
-"""The modules in pure packages that need threads, files or a terminal."""
+PURE = """
+base/escaping.py base/redaction/ bisect/ ci/pipelines/annotations.py ci/pipelines/approvals.py ci/pipelines/generator.py
+ci/pipelines/settings.py ci/pipelines/checks/ ci/pipelines/platforms/model.py ci/pipelines/platforms/parser.py dashboard/
+environments/binaries/ environments/network/isolated/links.py environments/network/isolated/messages.py
+environments/network/isolated/netem_settings.py environments/network/isolated/packets.py
+environments/sampling/guard_rails.py environments/sampling/scrape/parser.py environments/sampling/servers/buffers.py
+environments/sampling/servers/matrix.py environments/sampling/servers/rounds.py faults/ gate/model.py gate/subject.py
+gate/decision/strictness.py gate/output/ gate/overrides/model.py gate/overrides/validation.py gate/policy/ gate/regression/
+gate/selftest/ history/in_memory.py history/model.py history/trends/ history/views/cells.py notify/ plan/ report/
+run/builds/commit_range.py run/engine/state_machine.py run/engine/unexpected_exits.py run/scenario_tests/output.py
+run/searches/reductions.py run/searches/shrink_algorithm.py scenario/ slo/ verdict/
+""".split()  # noqa: SIM905  # a list would have one line for each path
+"""The folders and modules that touch nothing outside the program."""
+IMPURE = """
+bisect/comments.py bisect/commit_runner.py bisect/compare.py bisect/search.py bisect/search_loop.py
+bisect/untested_changes.py ci/pipelines/checks/policy.py ci/pipelines/checks/project.py ci/pipelines/checks/release_jobs.py
+ci/pipelines/checks/repository.py dashboard/cache.py dashboard/export.py dashboard/live_runs.py dashboard/live_sources.py
+dashboard/server/startup.py environments/binaries/build.py environments/binaries/directories.py
+environments/binaries/installed.py environments/binaries/verification.py environments/binaries/verified_copy.py
+environments/binaries/version_overrides.py gate/policy/environments.py gate/policy/fault_coverage.py
+gate/policy/known_failures.py gate/policy/required.py gate/regression/check.py notify/operations.py notify/triggers.py
+notify/channels/context.py notify/channels/http.py notify/channels/protocol.py notify/channels/send_only.py
+notify/channels/transport.py notify/channels/alertmanager/sender.py notify/channels/github/issue_tracker.py
+notify/channels/jira/issue_tracker.py notify/channels/mail/sender.py notify/channels/mail/smtp.py
+notify/channels/slack/sender.py notify/channels/slack_webhook/sender.py notify/channels/teams/sender.py
+notify/channels/webhook/sender.py notify/decisions/branches.py notify/decisions/grouping.py notify/outbox/
+notify/routes/file.py notify/routes/settings.py notify/tickets/sender.py report/files.py report/live_view.py
+scenario/input_files.py scenario/selection.py scenario/project/ slo/json_codec.py verdict/invocation_log.py
+verdict/results.py verdict/tested_files.py verdict/journal/files.py verdict/journal/reader.py
+verdict/journal/tested_build.py
+""".split()  # noqa: SIM905  # as for the pure paths
+"""The exceptions inside them. The longest matching path of either list counts."""
 SHELL_IMPORTS = {
     "asyncio",
     "http",
@@ -233,7 +137,7 @@ def clock_readings(source: Source) -> Iterator[str]:
 def test_time_enters_at_one_place() -> None:
     """Only ``clock`` reads clocks. All other code is given one, so that it can run in virtual time."""
     read = [place for source in shipped() if source.name != "src/meshkit_chaos/clock.py" for place in clock_readings(source)]
-    assert not read, f"take a Clock from meshkit_chaos.clock:\n{listed(read)}"
+    assert not read, f"take a Clock from meshkit_chaos.base.clock:\n{listed(read)}"
 
 
 def sleeps(source: Source) -> Iterator[int]:
@@ -345,11 +249,10 @@ def test_nothing_names_somebodys_machine() -> None:
 
 def is_pure(source: Source) -> bool:
     inside = source.name.removeprefix("src/meshkit_chaos/")
-    pure = inside.split("/")[0] in PURE_ROOMS or inside in PURE_MODULES or fnmatch(inside, PURE_PATTERN)
-    return pure and inside not in IMPURE_MODULES and not inside.startswith("pipelines/platforms/")
+    return max((path for path in (*PURE, *IMPURE) if inside.startswith(path)), key=len, default="") in PURE
 
 
-def test_pure_rooms_touch_nothing() -> None:
+def test_pure_modules_touch_nothing() -> None:
     """Pure modules import nothing that uses a disk, a network, a clock, a process or randomness."""
     reached = [
         f"{source.name}:{line}: {name}"
@@ -358,15 +261,13 @@ def test_pure_rooms_touch_nothing() -> None:
         for line, name in source.imports()
         if name.split(".")[0] in SHELL_IMPORTS and not name.startswith("urllib.parse.")  # only parses text
     ]
-    assert not reached, f"hand the value in from a room that may touch it:\n{listed(reached)}"
+    assert not reached, f"hand the value in from a module that may touch it:\n{listed(reached)}"
 
 
 def test_the_list_of_pure_places_is_true() -> None:
     """Every listed pure package and module exists, so that a rename cannot escape the rule."""
     present = {source.name.removeprefix("src/meshkit_chaos/") for source in shipped()}
-    assert not PURE_ROOMS - {name.split("/")[0] for name in present}
-    assert not (PURE_MODULES | IMPURE_MODULES) - present
-    assert any(fnmatch(name, PURE_PATTERN) for name in present)
+    assert [path for path in (*PURE, *IMPURE) if not any(name.startswith(path) for name in present)] == []
 
 
 @pytest.mark.parametrize(

@@ -17,9 +17,9 @@ from junitparser import JUnitXml
 from synthetic_executables import elf
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
-from meshkit_chaos.native_binaries.build import build_variables
-from meshkit_chaos.native_binaries.build_differences import read_report
+from meshkit_chaos.environments.binaries.build import build_variables
+from meshkit_chaos.environments.binaries.build_report import read_report
+from meshkit_chaos.environments.binaries.verification import host_platform
 
 pytestmark = pytest.mark.skipif(host_platform() != "linux-x64", reason="needs Linux on x86-64: the programs are made for it")
 

@@ -7,16 +7,16 @@ import struct
 import pytest
 from synthetic_executables import elf, macho, pe, universal
 
-from meshkit_chaos.native_binaries import toolchain_signatures
-from meshkit_chaos.native_binaries.binary_requirement_verification import find_violations
-from meshkit_chaos.native_binaries.bounds_checked_reader import CHUNK, MemorySource, scan_bytes
-from meshkit_chaos.native_binaries.native_code_detection import classify
-from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.environments.binaries import toolchains
+from meshkit_chaos.environments.binaries.classification import classify
+from meshkit_chaos.environments.binaries.reader import CHUNK, MemorySource, scan_bytes
+from meshkit_chaos.environments.binaries.verification import find_violations
+from meshkit_chaos.verdict.journal.executables import BinaryFacts
 
 DOTNET = {"__managedcode": b"\xc3", "__modules": b"\0", ".hydrated": b"\0", ".dotnet_eh_table": b"\0"}
-GO_INFO = toolchain_signatures.GO + b"\x08\x02" + bytes(16) + b"\x08go1.27.3"
-BUNDLED = struct.pack("<Q", 4711) + toolchain_signatures.BUNDLE
-UNBUNDLED = bytes(8) + toolchain_signatures.BUNDLE
+GO_INFO = toolchains.GO + b"\x08\x02" + bytes(16) + b"\x08go1.27.3"
+BUNDLED = struct.pack("<Q", 4711) + toolchains.BUNDLE
+UNBUNDLED = bytes(8) + toolchains.BUNDLE
 
 
 def facts_of(data: bytes) -> BinaryFacts:
@@ -48,10 +48,10 @@ def test_native_code_is_attributed_to_its_toolchain(data: bytes, toolchain: str,
 @pytest.mark.parametrize(
     ("data", "binary_class", "reason"),
     [
-        (elf(body=toolchain_signatures.METADATA), "jit", "IL metadata (BSJB at byte"),
+        (elf(body=toolchains.METADATA), "jit", "IL metadata (BSJB at byte"),
         (elf(body=BUNDLED), "jit", "single-file bundle, which starts at byte 4711"),
         (elf(body=UNBUNDLED), "jit", "a .NET host (apphost): it loads a runtime and a .dll"),
-        (elf(body=toolchain_signatures.APP_PLACEHOLDER), "jit", "not bound to its .dll yet"),
+        (elf(body=toolchains.APP_PLACEHOLDER), "jit", "not bound to its .dll yet"),
         (elf(body=b"hostfxr_main"), "jit", "a host that loads the .NET runtime"),
         (elf(body=b"coreclr_initialize"), "jit", "the .NET runtime with its compiler"),
         (elf(body=b"JNI_CreateJavaVM"), "jit", "a Java virtual machine"),
@@ -98,8 +98,8 @@ def test_non_native_file_is_rejected_with_a_reason(data: bytes, binary_class: st
 
 def test_runtime_signature_overrides_the_toolchain() -> None:
     """Code compiled ahead of time may carry an assembly as data, but not a runtime that could execute it."""
-    assert facts_of(elf(sections=DOTNET, body=toolchain_signatures.METADATA)).binary_class == "native"
-    facts = facts_of(elf(sections=DOTNET, body=toolchain_signatures.METADATA + b"coreclr_initialize"))
+    assert facts_of(elf(sections=DOTNET, body=toolchains.METADATA)).binary_class == "native"
+    facts = facts_of(elf(sections=DOTNET, body=toolchains.METADATA + b"coreclr_initialize"))
     assert (facts.binary_class, facts.toolchain) == ("jit", "dotnet")
 
 
@@ -111,8 +111,8 @@ def test_chance_bsjb_bytes_are_not_il_metadata() -> None:
 def test_signature_across_two_chunks_is_found() -> None:
     """A signature that spans two read chunks is found at its correct offset."""
     place = CHUNK - 5
-    data = bytes(place) + toolchain_signatures.METADATA + bytes(100)
-    assert scan_bytes(MemorySource(data), toolchain_signatures.SIGNATURES).marks == {"metadata": place}
+    data = bytes(place) + toolchains.METADATA + bytes(100)
+    assert scan_bytes(MemorySource(data), toolchains.SIGNATURES).marks == {"metadata": place}
 
 
 @pytest.mark.parametrize(

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.native_binaries.binary_requirement_verification import find_violations, host_platform, verify
-from meshkit_chaos.native_binaries.bounds_checked_reader import MemorySource
-from meshkit_chaos.native_binaries.native_code_detection import classify
-from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.environments.binaries.classification import classify
+from meshkit_chaos.environments.binaries.reader import MemorySource
+from meshkit_chaos.environments.binaries.verification import find_violations, host_platform, verify
+from meshkit_chaos.verdict.journal.executables import BinaryFacts
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SCRIPT = "print('hello')\n"

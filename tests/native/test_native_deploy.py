@@ -10,18 +10,18 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from meshkit_chaos.clock import SystemClock, ulid
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.binaries.build_report import BuildReport, BuiltBinary
+from meshkit_chaos.environments.binaries.verification import host_platform, verify
+from meshkit_chaos.environments.binaries.verified_copy import binary_copy_path
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.execution.native_builds import pin_built_binaries
 from meshkit_chaos.faults import Kill, Start
-from meshkit_chaos.json_codec import decode, encode, encode_pretty
-from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform, verify
-from meshkit_chaos.native_binaries.build_differences import BuildReport, BuiltBinary
-from meshkit_chaos.native_binaries.verified_copy import binary_copy_path
-from meshkit_chaos.run_journal.events import DeployDone, MemberUp
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
+from meshkit_chaos.run.builds.native import pin_built_binaries
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment
+from meshkit_chaos.slo.json_codec import decode, encode, encode_pretty
+from meshkit_chaos.verdict.journal.events import DeployDone, MemberUp
 
 SLEEP = shutil.which("sleep") or ""
 pytestmark = pytest.mark.skipif(

@@ -9,15 +9,15 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.ci.results_directory import _keep_copy
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.ci.jobs.workspace import _keep_copy
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.cli.gate_options import parse_subject
-from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.gate.release_check_workflow import file_sha256
-from meshkit_chaos.native_binaries import directory_content
-from meshkit_chaos.native_binaries.verified_copy import copy_and_verify, require_unchanged_copy
-from meshkit_chaos.run_journal.executable_info import BinaryFacts
-from meshkit_chaos.scenario.environment_file_model import BinaryDescription
+from meshkit_chaos.cli.release.gate_options import parse_subject
+from meshkit_chaos.environments.binaries import directories
+from meshkit_chaos.environments.binaries.verified_copy import copy_and_verify, require_unchanged_copy
+from meshkit_chaos.gate.check import file_sha256
+from meshkit_chaos.scenario.environment.model import BinaryDescription
+from meshkit_chaos.verdict.journal.executables import BinaryFacts
 
 APP, COPY = Path("app"), Path("copies/app")
 COMMAND = 'command: [python3, "${binary.app}/server.py"'
@@ -100,7 +100,7 @@ def test_programs_in_a_directory_must_be_native(programs: list[str], problem: st
 
 def test_large_directory_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     """The error states the limit."""
-    monkeypatch.setattr(directory_content, "MAX_ENTRIES", 2)
+    monkeypatch.setattr(directories, "MAX_ENTRIES", 2)
     with pytest.raises(EnvironmentProblem, match="at most 2 files"):
         install()
 

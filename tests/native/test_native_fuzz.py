@@ -12,8 +12,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from synthetic_executables import BASE, elf, macho, pe, universal
 
-from meshkit_chaos.native_binaries.bounds_checked_reader import MemorySource
-from meshkit_chaos.native_binaries.native_code_detection import classify
+from meshkit_chaos.environments.binaries.classification import classify
+from meshkit_chaos.environments.binaries.reader import MemorySource
 from thoroughness import examples, sample_cases
 
 SEEDS = (

@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 from synthetic_executables import elf
 
-from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.native_binaries.binary_requirement_verification import host_platform
-from meshkit_chaos.native_binaries.verified_copy import binary_copy_path, copy_and_verify, open_verified_copy
-from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.binaries.verification import host_platform
+from meshkit_chaos.environments.binaries.verified_copy import binary_copy_path, copy_and_verify, open_verified_copy
+from meshkit_chaos.verdict.journal.executables import BinaryFacts
 
 pytestmark = pytest.mark.skipif(host_platform() != "linux-x64", reason="needs Linux on x86-64: the programs are made for it")
 

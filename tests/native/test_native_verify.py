@@ -11,8 +11,8 @@ import pytest
 from synthetic_executables import elf, pe
 
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.native_binaries import toolchain_signatures
-from meshkit_chaos.native_binaries.binary_requirement_verification import NotReadable, host_platform, verify
+from meshkit_chaos.environments.binaries import toolchains
+from meshkit_chaos.environments.binaries.verification import NotReadable, host_platform, verify
 
 pytestmark = pytest.mark.skipif(host_platform() != "linux-x64", reason="needs Linux on x86-64: the programs are made for it")
 
@@ -58,7 +58,7 @@ def test_unrelated_neighbouring_files_are_ignored(program: Path) -> None:
 
 def test_apphost_is_rejected_with_or_without_its_libraries(program: Path) -> None:
     """A .NET host is rejected for its own content, and the files next to it are only mentioned."""
-    program.write_bytes(elf(body=bytes(8) + toolchain_signatures.BUNDLE + b"hostfxr_main"))
+    program.write_bytes(elf(body=bytes(8) + toolchains.BUNDLE + b"hostfxr_main"))
     alone = verify(program)
     assert alone.binary_class == "jit"
     (program.parent / "mesh.dll").write_bytes(pe(assembly=True))

@@ -12,14 +12,14 @@ from typing import TypeVar
 import pytest
 from network_traces import NetworkTraces
 
-from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables as marks
-from meshkit_chaos.environments.process_lookup_by_marker import kill_all
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.commands.processes import kill_all
+from meshkit_chaos.environments.kinds.process.launcher import marker_variables as marks
+from meshkit_chaos.environments.network.isolated.client import IsolatedNetwork as Lab
+from meshkit_chaos.environments.network.isolated.client import require_network_support as refuse_where_impossible
+from meshkit_chaos.environments.network.isolated.messages import assign_addresses as addresses
 from meshkit_chaos.faults import SWITCH, Unshape
-from meshkit_chaos.network.control_socket_messages import assign_addresses as addresses
-from meshkit_chaos.network.namespace_control_client import IsolatedNetwork as Lab
-from meshkit_chaos.network.namespace_control_client import require_network_support as refuse_where_impossible
-from meshkit_chaos.scenario.environment_file_model import NetworkSettings as Network
+from meshkit_chaos.scenario.environment.model import NetworkSettings as Network
 
 sys.path[:0] = [str(Path(__file__).parents[1] / directory) for directory in ("run", "lab", "environments")]
 T = TypeVar("T")

@@ -15,13 +15,13 @@ from typing import Any
 import pytest
 from test_isolated_network import counts, send_packets, shape
 
-from meshkit_chaos.environments.kinds.process.member_launcher import marker_variables
-from meshkit_chaos.environments.process_lookup_by_marker import kill_all
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.commands.processes import kill_all
+from meshkit_chaos.environments.kinds.process.launcher import marker_variables
+from meshkit_chaos.environments.network.isolated.client import IsolatedNetwork
+from meshkit_chaos.environments.network.isolated.messages import assign_addresses
 from meshkit_chaos.faults import SWITCH, Unshape
-from meshkit_chaos.network.control_socket_messages import assign_addresses
-from meshkit_chaos.network.namespace_control_client import IsolatedNetwork
-from meshkit_chaos.scenario.environment_file_model import NetworkSettings
+from meshkit_chaos.scenario.environment.model import NetworkSettings
 from meshkit_chaos.slo import Duration, Ratio
 
 pytestmark = pytest.mark.timeout(900)
@@ -30,8 +30,8 @@ pytestmark = pytest.mark.timeout(900)
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Raise the timeouts: an emulated CPU that loads Python over 9p needs a minute to start and seconds to respond."""
-    monkeypatch.setattr("meshkit_chaos.network.namespace_control_client._START_TIMEOUT_S", 400)
-    monkeypatch.setattr("meshkit_chaos.network.namespace_control_client._REPLY_TIMEOUT_S", 30)
+    monkeypatch.setattr("meshkit_chaos.environments.network.isolated.client._START_TIMEOUT_S", 400)
+    monkeypatch.setattr("meshkit_chaos.environments.network.isolated.client._REPLY_TIMEOUT_S", 30)
 
 
 @asynccontextmanager

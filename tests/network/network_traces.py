@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from meshkit_chaos.environments.process_lookup_by_marker import find_marked, read_process_stat
-from meshkit_chaos.network.namespaces import DEVICE
+from meshkit_chaos.environments.commands.processes import find_marked, read_process_stat
+from meshkit_chaos.environments.network.isolated.namespaces import DEVICE
 
 WITHIN_S = 5.0
 _POLL_INTERVAL_S = 0.02

@@ -7,8 +7,8 @@ import struct
 from collections.abc import Callable, Iterable
 from functools import cache
 
+from meshkit_chaos.environments.network.isolated.packets import LinkImpairment, PacketCounter
 from meshkit_chaos.faults import LinkPolicy
-from meshkit_chaos.network.per_packet_impairment import LinkImpairment, PacketCounter
 
 MS = 10**6
 S = 10**9

@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from meshkit_chaos.environments.process_lookup_by_marker import read_process_stat
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.commands.processes import read_process_stat
+from meshkit_chaos.environments.network.isolated.client import IsolatedNetwork
 from meshkit_chaos.faults import LinkPolicy, PacketCounts, Shape, Unshape
-from meshkit_chaos.network.namespace_control_client import IsolatedNetwork
 from meshkit_chaos.slo import Duration, Ratio
 
 pytestmark = pytest.mark.lab
@@ -420,8 +420,8 @@ def test_two_networks_are_isolated_from_each_other(with_new_lab: WithLab) -> Non
 TRIAL_NETWORK_PROGRAM = """
 import asyncio, sys
 from pathlib import Path
-from meshkit_chaos.network.namespace_control_client import IsolatedNetwork
-from meshkit_chaos.scenario.environment_file_model import NetworkSettings
+from meshkit_chaos.environments.network.isolated.client import IsolatedNetwork
+from meshkit_chaos.scenario.environment.model import NetworkSettings
 
 async def main():
     network = IsolatedNetwork(Path(sys.argv[1]), {"trial": "10.0.0.1"})

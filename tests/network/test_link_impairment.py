@@ -8,8 +8,8 @@ import statistics
 import pytest
 from synthetic_packets import MS, S, impair_packets, loss_burst_lengths, packet, seeded_random
 
+from meshkit_chaos.environments.network.isolated.packets import LONGEST_QUEUE_NS, LinkImpairment, PacketCounter
 from meshkit_chaos.faults import LinkPolicy
-from meshkit_chaos.network.per_packet_impairment import LONGEST_QUEUE_NS, LinkImpairment, PacketCounter
 from meshkit_chaos.slo import Duration, Ratio
 
 SIGMAS = 5

@@ -16,11 +16,11 @@ import pytest
 from network_traces import NetworkTraces
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import command_allowlist, process_lookup_by_marker
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.commands import allowlist, processes
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.run_as_user_lookup import user_switch_unavailable_reason
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.process.users import user_switch_unavailable_reason
 from meshkit_chaos.faults import SWITCH, Kill, LinkPolicy, MemberState, Shape, Start, Unshape
 from meshkit_chaos.plan import capabilities_of
 from meshkit_chaos.slo import CommandCheck, Duration, HttpCheck, TcpCheck
@@ -153,7 +153,7 @@ def test_member_in_a_network_can_run_as_another_user(folder: Path, monkeypatch: 
     monkeypatch.setattr("tempfile.tempdir", None)  # other users cannot enter the test's directory
 
     async def work(environment: ProcessEnvironment) -> dict[str, str]:
-        marked = process_lookup_by_marker.find_marked(environment.marker)
+        marked = processes.find_marked(environment.marker)
         return {one.member: Path(f"/proc/{one.pid}").owner() for one in marked}  # noqa: ASYNC240  # a quick stat call
 
     users = run_deployed(folder, work, text)
@@ -193,7 +193,7 @@ def test_checks_reach_a_member_that_is_cut_off(in_network: InNetwork) -> None:
             await environment.pull(cut)
         command = CommandCheck(argv=(sys.executable, "-c", "import socket; socket.create_connection(('node-2', 20001), 1)"))
         others = CommandCheck(argv=(sys.executable, "-c", "import socket; socket.create_connection(('node-1', 20000), 1)"))
-        environment.allow(command_allowlist.Allowlist({command.argv, others.argv}))
+        environment.allow(allowlist.Allowlist({command.argv, others.argv}))
         url = "http://${member.host}:${member.port.http}/"
         assert (await environment.check("node-2", HttpCheck(url=url), WITHIN)).ok
         assert (await environment.check("node-2", TcpCheck(address="${member.host}:${member.port.http}"), WITHIN)).ok
@@ -206,7 +206,7 @@ def test_checks_reach_a_member_that_is_cut_off(in_network: InNetwork) -> None:
 IN_ANOTHER_PROCESS = """
 import asyncio, sys
 from pathlib import Path
-from meshkit_chaos.environments.environment_from_saved_state import open_environment
+from meshkit_chaos.environments.kinds.reopen import open_environment
 from meshkit_chaos.faults import Unshape
 
 async def work():

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from meshkit_chaos.environments.network.isolated.netem import queue_limit
+from meshkit_chaos.environments.network.isolated.netem_settings import Netem, filter_keys, settings_by_class
 from meshkit_chaos.faults import LinkPolicy, beyond_netem
-from meshkit_chaos.network.netem import queue_limit
-from meshkit_chaos.network.netem_settings import Netem, filter_keys, settings_by_class
 from meshkit_chaos.slo import Duration, Ratio
 
 

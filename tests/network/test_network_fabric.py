@@ -8,9 +8,9 @@ from hypothesis import strategies as st
 from msgspec import structs
 from synthetic_packets import MS, S, packet, seeded_random
 
+from meshkit_chaos.environments.network.isolated import links as fabric_module
+from meshkit_chaos.environments.network.isolated.links import Fabric
 from meshkit_chaos.faults import LinkPolicy, PacketCounts, Shape, Unshape
-from meshkit_chaos.network import userspace_link_shaping as fabric_module
-from meshkit_chaos.network.userspace_link_shaping import Fabric
 from meshkit_chaos.slo import Duration, Ratio
 from thoroughness import examples
 

@@ -16,8 +16,8 @@ NETWORK_PROGRAM = """
 import asyncio, os, sys
 from pathlib import Path
 from meshkit_chaos.faults import LinkPolicy, Shape
-from meshkit_chaos.network.namespace_control_client import IsolatedNetwork
-from meshkit_chaos.scenario.environment_file_model import NetworkSettings
+from meshkit_chaos.environments.network.isolated.client import IsolatedNetwork
+from meshkit_chaos.scenario.environment.model import NetworkSettings
 from meshkit_chaos.slo import Duration
 
 CALL = "import socket; socket.create_connection(('b', 7000), 2)"

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from synthetic_packets import packet
 
-from meshkit_chaos.network.control_socket_messages import MAX_MEMBERS, assign_addresses, hosts_file, pack_address
-from meshkit_chaos.network.per_packet_impairment import (
+from meshkit_chaos.environments.network.isolated.messages import MAX_MEMBERS, assign_addresses, hosts_file, pack_address
+from meshkit_chaos.environments.network.isolated.packets import (
     destination,
     is_multicast_or_broadcast,
     matches_selector,

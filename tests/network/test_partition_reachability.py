@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import command_allowlist
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.environments.commands import allowlist
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.faults import CATALOGUE, Aim, Fault, ParameterValue
 from meshkit_chaos.slo import CommandCheck, Duration, HttpCheck, TcpCheck
@@ -80,7 +80,7 @@ def find_blocked_routes(folder: Path, kind: str, target: str, parameters: dict[s
             caller, other, port = way
             values = {spec.name: spec.values for spec in environment.state.members}
             words = (sys.executable, "-I", "-S", "-c", CONNECT, other, values[other][f"member.port.{port}"])
-            environment.allow(command_allowlist.Allowlist({words}))
+            environment.allow(allowlist.Allowlist({words}))
             return (await environment.check(caller, CommandCheck(argv=words), Duration.parse("10s"))).ok
 
         asked = tuple(ways)
@@ -145,7 +145,7 @@ def test_a_probe_from_a_clients_place_sees_what_clients_see(folder: Path) -> Non
     cut = CATALOGUE["partition"]
     aim = make_aim(cut, "node-1", {"links": "clients"})
     connect = CommandCheck(argv=(sys.executable, "-I", "-S", "-c", CONNECT, "${member.host}", "${member.port.client}"))
-    environment.allow(command_allowlist.Allowlist({connect.argv}))
+    environment.allow(allowlist.Allowlist({connect.argv}))
     checks = (TcpCheck(address="${member.host}:${member.port.client}"), HttpCheck(url=URL, status=(204,)), connect)
 
     async def seen(member: str) -> list[tuple[bool, bool]]:

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.network.http_response_parser import BodyTooLarge, BrokenResponse, ResponseParser, UnusualResponse
+from meshkit_chaos.environments.network.response_parser import BodyTooLarge, BrokenResponse, ResponseParser, UnusualResponse
 
 OK = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n"

@@ -14,23 +14,23 @@ from fake_teams import FakeTeams
 from threaded_server import Fault, FaultyHandler, serve_in_thread
 from webhook_receiver import Receiver
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request
-from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request
+from meshkit_chaos.environments.sampling.servers.requests import SourceSecrets
 from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
+from meshkit_chaos.notify.channels.context import SenderContext
 from meshkit_chaos.notify.channels.mail.sender import Email
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.settings_base_class import Channel
+from meshkit_chaos.notify.channels.protocol import Sender
+from meshkit_chaos.notify.channels.settings import Channel
 from meshkit_chaos.notify.channels.slack.sender import SlackBot
 from meshkit_chaos.notify.channels.slack_webhook.sender import SlackWebhook
 from meshkit_chaos.notify.channels.teams.sender import Teams
-from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
+from meshkit_chaos.notify.channels.transport import ServerReach
 from meshkit_chaos.notify.channels.webhook.sender import Webhook
-from meshkit_chaos.notify.delivery_types import Delivered, Delivery, NotifyAction, Occasion, SendOutcome
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
-from meshkit_chaos.notify.sender_protocol import Sender
-from meshkit_chaos.notify.sparkline import Fact, Link, Message, Point, Section, Trend
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.notify.messages.content import Fact, Link, Message, Point, Section, Trend
+from meshkit_chaos.notify.model import Delivered, Delivery, NotifyAction, Occasion, SendOutcome
+from meshkit_chaos.notify.routes.settings import Owner
+from meshkit_chaos.scenario.environment.settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 Kind = Literal["slack", "slack-webhook", "teams", "webhook", "alertmanager"]

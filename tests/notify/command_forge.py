@@ -13,19 +13,20 @@ import os
 import sys
 from pathlib import Path
 
-from meshkit_chaos.cli import app, notify_send
-from meshkit_chaos.history import storage_url_opener
-from meshkit_chaos.metric_collection.metrics_server_requests import tls_context
-from meshkit_chaos.notify import outbox_claims, outbox_workers
+from meshkit_chaos.cli import app
+from meshkit_chaos.cli.notify import send
+from meshkit_chaos.environments.sampling.servers.requests import tls_context
+from meshkit_chaos.history import opening
 from meshkit_chaos.notify.channels.github import issue_tracker
+from meshkit_chaos.notify.outbox import claims, workers
 
-PRELOADED_MODULES = (notify_send, outbox_claims, issue_tracker, outbox_workers, storage_url_opener)
+PRELOADED_MODULES = (send, claims, issue_tracker, workers, opening)
 
 
 def main() -> None:
     for name in (
-        "meshkit_chaos.notify.routes_loader",
-        "meshkit_chaos.notify.result_import_and_enqueue",
+        "meshkit_chaos.notify.routes.loader",
+        "meshkit_chaos.notify.outbox.enqueue",
         "sqlalchemy.dialects.sqlite",
     ):
         importlib.import_module(name)

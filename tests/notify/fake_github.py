@@ -25,8 +25,8 @@ from typing import Any
 
 from openapi_contract import Contract
 
-from meshkit_chaos.clock import format_iso
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.base.clock import format_iso
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request, serve_on_loopback
 
 BOT = "chaos-bot"
 LONGEST_BODY = 65_536

@@ -27,8 +27,8 @@ from typing import Any
 from jsonschema import Draft4Validator
 from openapi_contract import ADF, Contract
 
-from meshkit_chaos.clock import format_iso
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.base.clock import format_iso
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.notify.channels.jira.atlassian_document import json_length, to_plain_text
 
 BOT = "5b10a2844c20165700ede21g"

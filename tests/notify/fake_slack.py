@@ -14,7 +14,7 @@ from typing import Any
 
 from chat_contract import count_utf16_units, slack_problems, walk_objects
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
 
 _POST_ARGUMENTS = {
     "channel",

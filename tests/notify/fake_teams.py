@@ -13,7 +13,7 @@ from typing import Any
 
 from chat_contract import TEAMS_LIMIT, envelope_problems, expanded_size, walk_objects
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
 
 
 @dataclass(slots=True, kw_only=True)

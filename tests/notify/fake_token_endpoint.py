@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from dataclasses import dataclass, field
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
 
 CLIENT_ID = "chaos-client"
 CLIENT_SECRET = "s3cret~with+odd&characters=/"

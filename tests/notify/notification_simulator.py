@@ -8,15 +8,15 @@ from typing import Any
 
 from msgspec import structs
 
-from meshkit_chaos.gate.policy_overrides_yaml_schema import parse_instant_ns
-from meshkit_chaos.history.data_model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.gate.policy.schema import parse_instant_ns
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, OutcomeName, VerdictName
-from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction, Receipt
-from meshkit_chaos.notify.missing_jobs import NO_JOBS, ProjectJobs
-from meshkit_chaos.notify.result_notification_decisions import decide_notifications
-from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.notify.routing_config_model import Routing
+from meshkit_chaos.history.model import PastInvocation, PastObjective, PastRun, PastScenario, RunContext
+from meshkit_chaos.notify.decisions.jobs import NO_JOBS, ProjectJobs
+from meshkit_chaos.notify.decisions.results import decide_notifications
+from meshkit_chaos.notify.model import Delivery, DeliveryState, NotifyAction, Receipt
+from meshkit_chaos.notify.routes.loader import load_routing
+from meshkit_chaos.notify.routes.model import Routing
+from meshkit_chaos.verdict.model import EnvironmentName, OutcomeName, VerdictName
 
 DAY = 24 * 3600 * 10**9
 SECOND = 10**9

@@ -19,9 +19,9 @@ from notification_simulator import NotifySimulator as World
 from notification_simulator import ScenarioSpec as Shown
 from notification_simulator import make_routing as routes
 
-from meshkit_chaos.notify.channels.mail.body_rendering import render_mail as mail_text
+from meshkit_chaos.notify.channels.mail.body import render_mail as mail_text
 from meshkit_chaos.notify.channels.teams.adaptive_card import render_card as teams_card
-from meshkit_chaos.notify.sparkline import Message
+from meshkit_chaos.notify.messages.content import Message
 
 RENDERER = "node_modules/adaptivecards/dist/adaptivecards.min.js"
 LIGHT = {"text": "#242424", "soft": "#616161", "page": "#ffffff", "emphasis": "#f5f5f5", "link": "#5b5fc7"}

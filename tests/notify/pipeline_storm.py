@@ -22,13 +22,13 @@ from pathlib import Path
 
 import sqlalchemy as sa
 
+from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.cli import reduce_gc_frequency
 from meshkit_chaos.cli.app import cli
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.history.database import database_ns
-from meshkit_chaos.history.index_tables import outbox as table
-from meshkit_chaos.history.storage_url_opener import open_history_at
-from meshkit_chaos.notify.outbox import Outbox, OutboxRow
+from meshkit_chaos.history.index.database import database_ns
+from meshkit_chaos.history.index.tables import outbox as table
+from meshkit_chaos.history.opening import open_history_at
+from meshkit_chaos.notify.outbox.table import Outbox, OutboxRow
 
 CAUSES = ("election", "rebalance", "replication", "gossip", "shards")
 SECOND = 10**9

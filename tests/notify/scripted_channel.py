@@ -16,7 +16,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.notify.channels.protocol import AmbiguityPolicy, RateLimit, RequestPreview
+from meshkit_chaos.notify.messages.content import Message
+from meshkit_chaos.notify.model import (
     Delivered,
     Delivery,
     Found,
@@ -31,8 +33,6 @@ from meshkit_chaos.notify.delivery_types import (
     RetryLater,
     SendOutcome,
 )
-from meshkit_chaos.notify.sender_protocol import AmbiguityPolicy, RateLimit, RequestPreview
-from meshkit_chaos.notify.sparkline import Message
 from meshkit_chaos.slo import Duration
 
 SECOND = 10**9

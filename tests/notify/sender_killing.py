@@ -23,7 +23,7 @@ from typing import Literal
 
 from tracker_harness import TOKEN
 
-from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request
+from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request
 
 KillPhase = Literal["begun", "arrived", "processed", "answered"]
 """When to kill: after the process starts, when a request arrives, after it is processed, or after it is answered."""

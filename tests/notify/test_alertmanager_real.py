@@ -19,11 +19,11 @@ from msgspec import structs
 from test_chat_rendering_properties import HOSTILE_MESSAGE
 from threaded_server import closed_address, serve_in_thread
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
 from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
-from meshkit_chaos.notify.delivery_types import Delivered, NotifyAction
-from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.notify.channels.protocol import Sender
+from meshkit_chaos.notify.model import Delivered, NotifyAction
 
 PROGRAM = "prometheus-alertmanager"
 pytestmark = [

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 from threaded_server import Fault, FaultyHandler, closed_address, create_certificates, serve_in_thread
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
-from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
-from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
-from meshkit_chaos.notify.delivery_types import MaybeDelivered, Rejected, RetryLater
-from meshkit_chaos.notify.http_client import ChannelHttpClient, HttpResult, Reply, host_of, open_http_client
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef, TlsFiles
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
+from meshkit_chaos.environments.sampling.servers.requests import SourceSecrets
+from meshkit_chaos.notify.channels.http import ChannelHttpClient, HttpResult, Reply, host_of, open_http_client
+from meshkit_chaos.notify.channels.transport import ServerReach
+from meshkit_chaos.notify.model import MaybeDelivered, Rejected, RetryLater
+from meshkit_chaos.scenario.environment.settings import SecretRef, TlsFiles
 from meshkit_chaos.slo import Duration
 
 TOKEN = "xoxb-very-secret"

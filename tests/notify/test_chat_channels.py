@@ -29,8 +29,8 @@ from msgspec import structs
 from threaded_server import Fault, closed_address, create_certificates, serve_in_thread
 from webhook_receiver import Receiver
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.environments.network.loopback_server import HttpResponse
+from meshkit_chaos.notify.model import (
     Delivered,
     Found,
     LookupFailed,

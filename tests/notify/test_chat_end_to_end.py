@@ -17,7 +17,7 @@ from mail_server import Mailbox, mail_server
 from threaded_server import FaultyHandler, serve_in_thread
 from webhook_receiver import Receiver
 
-from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.base.clock import SystemClock
 
 ROUTES = """
 version: 1

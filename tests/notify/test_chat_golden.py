@@ -10,9 +10,9 @@ import pytest
 from chat_harness import HTTP_KINDS, OCCASIONS, channel_settings_for, mail_settings, make_action, open_test_sender
 
 from golden_files import check_golden
-from meshkit_chaos.notify.channels.mail.body_rendering import render_mail
-from meshkit_chaos.notify.delivery_types import Occasion
-from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.notify.channels.mail.body import render_mail
+from meshkit_chaos.notify.channels.protocol import Sender
+from meshkit_chaos.notify.model import Occasion
 
 GOLDEN = Path(__file__).parent / "golden"
 

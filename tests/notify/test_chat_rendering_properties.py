@@ -16,16 +16,16 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
-from meshkit_chaos.notify.channels.mail.body_rendering import MAX_BYTES as MAIL_BUDGET
-from meshkit_chaos.notify.channels.mail.body_rendering import render_mail
+from meshkit_chaos.notify.channels.http import json_bytes
+from meshkit_chaos.notify.channels.mail.body import MAX_BYTES as MAIL_BUDGET
+from meshkit_chaos.notify.channels.mail.body import render_mail
 from meshkit_chaos.notify.channels.slack.block_kit import build_mentions as slack_pinged
 from meshkit_chaos.notify.channels.slack.block_kit import render_slack_message
 from meshkit_chaos.notify.channels.teams.adaptive_card import render_card
 from meshkit_chaos.notify.channels.webhook.sender import MAX_BYTES as WEBHOOK_BUDGET
 from meshkit_chaos.notify.channels.webhook.sender import Document, build_webhook_body
-from meshkit_chaos.notify.delivery_types import NotifyAction
-from meshkit_chaos.notify.http_client import json_bytes
-from meshkit_chaos.notify.message_truncation import (
+from meshkit_chaos.notify.messages.content import NO_VALUE, Fact, Link, Message, Point, Section, Trend, sparkline
+from meshkit_chaos.notify.messages.truncation import (
     fit_message,
     sanitise_line,
     sanitise_lines,
@@ -34,7 +34,7 @@ from meshkit_chaos.notify.message_truncation import (
     truncate_utf16,
     utf16_length,
 )
-from meshkit_chaos.notify.sparkline import NO_VALUE, Fact, Link, Message, Point, Section, Trend, sparkline
+from meshkit_chaos.notify.model import NotifyAction
 from thoroughness import examples
 
 HOSTILE = (

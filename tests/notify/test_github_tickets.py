@@ -15,12 +15,13 @@ from msgspec import structs
 from threaded_server import Fault, closed_address, create_certificates, serve_in_thread
 from tracker_harness import DAY, START, TOKEN, TrackerHarness, github, make_action
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
-from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
+from meshkit_chaos.environments.sampling.servers.requests import SourceSecrets
+from meshkit_chaos.notify.channels.context import SenderContext
 from meshkit_chaos.notify.channels.github.issue_tracker import GitHubIssues
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.notify.channels.protocol import Sender
+from meshkit_chaos.notify.model import (
     Delivered,
     Found,
     LookupFailed,
@@ -32,8 +33,7 @@ from meshkit_chaos.notify.delivery_types import (
     RetryLater,
     SendOutcome,
 )
-from meshkit_chaos.notify.sender_protocol import Sender
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.scenario.environment.settings import SecretRef
 from thoroughness import sample_cases
 
 

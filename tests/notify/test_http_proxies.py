@@ -10,16 +10,16 @@ import pytest
 from forward_proxy import ForwardProxy, forward_proxy
 from threaded_server import FaultyHandler, closed_address, create_certificates, serve_in_thread
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
-from meshkit_chaos.metric_collection.metrics_server_interface import RequestFailure
-from meshkit_chaos.metric_collection.metrics_server_requests import ServerSession as MetricExchange
-from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets, open_server_client
-from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
-from meshkit_chaos.notify.delivery_types import MaybeDelivered, Rejected, RetryLater
-from meshkit_chaos.notify.http_client import HttpResult, Reply, open_http_client
-from meshkit_chaos.scenario.metrics_server_settings import ServerAccess, TlsFiles
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
+from meshkit_chaos.environments.sampling.servers.interface import RequestFailure
+from meshkit_chaos.environments.sampling.servers.requests import ServerSession as MetricExchange
+from meshkit_chaos.environments.sampling.servers.requests import SourceSecrets, open_server_client
+from meshkit_chaos.notify.channels.http import HttpResult, Reply, open_http_client
+from meshkit_chaos.notify.channels.transport import ServerReach
+from meshkit_chaos.notify.model import MaybeDelivered, Rejected, RetryLater
+from meshkit_chaos.scenario.environment.settings import ServerAccess, TlsFiles
 from meshkit_chaos.slo import Duration
 
 UNRESOLVABLE_URL = "http://chaos.example.invalid/hook"

@@ -10,9 +10,9 @@ from fake_jira import Status
 from threaded_server import Fault
 from tracker_harness import DAY, START, TOKEN, jira, make_action
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
+from meshkit_chaos.environments.network.loopback_server import HttpResponse
 from meshkit_chaos.notify.channels.jira.atlassian_document import to_plain_text
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.notify.model import (
     Delivered,
     Found,
     LookupFailed,

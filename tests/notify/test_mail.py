@@ -15,9 +15,11 @@ from chat_harness import OCCASIONS, START, mail_settings, make_action, open_test
 from mail_server import PASSWORD, USER, Mailbox, mail_server, raw_server, reply_in_sequence
 from threaded_server import closed_address, create_certificates
 
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.notify.channels.protocol import Sender
+from meshkit_chaos.notify.channels.transport import ServerReach
+from meshkit_chaos.notify.messages.content import Fact, Message
+from meshkit_chaos.notify.model import (
     Delivered,
     Delivery,
     LookupFailed,
@@ -26,9 +28,7 @@ from meshkit_chaos.notify.delivery_types import (
     RetryLater,
     SendOutcome,
 )
-from meshkit_chaos.notify.sender_protocol import Sender
-from meshkit_chaos.notify.sparkline import Fact, Message
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef, TlsFiles
+from meshkit_chaos.scenario.environment.settings import SecretRef, TlsFiles
 from meshkit_chaos.slo import Duration
 
 TRUSTED_CONNECTION = ServerReach(timeout=Duration.parse("20s"), tls=TlsFiles(ca="ca.pem"))

@@ -16,15 +16,15 @@ from in_process_cli import command
 from mail_server import Mailbox, OauthMailbox, mail_server
 from threaded_server import Fault, FaultyHandler, create_certificates, serve_in_thread
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
-from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.delivery_types import Delivered, Rejected, RetryLater, SendOutcome
-from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.notify.sender_protocol import Sender
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.network.loopback_server import HttpResponse
+from meshkit_chaos.environments.sampling.servers.requests import SourceSecrets
+from meshkit_chaos.notify.channels.context import SenderContext
+from meshkit_chaos.notify.channels.protocol import Sender
+from meshkit_chaos.notify.model import Delivered, Rejected, RetryLater, SendOutcome
+from meshkit_chaos.notify.routes.loader import load_routing
+from meshkit_chaos.scenario.environment.settings import SecretRef
 
 ACCESS_TOKEN = "ya29.a-token-from-an-earlier-step"
 VARIABLES = {"SECRET": CLIENT_SECRET, "REFRESH": REFRESH_TOKEN, "READY": ACCESS_TOKEN, "WRONG": "a/wrong+value"}

@@ -9,8 +9,8 @@ from gate_builders import NOW, make_decision, make_history, make_result
 from msgspec import structs
 from notification_simulator import NotifySimulator, ScenarioSpec, make_routing
 
-from meshkit_chaos.notify.failure_signature import short_hash
-from meshkit_chaos.notify.gate_notification_decisions import decide_gate
+from meshkit_chaos.notify.decisions.causes import short_hash
+from meshkit_chaos.notify.decisions.gate import decide_gate
 
 pytestmark = pytest.mark.parametrize(("first", "second"), list(permutations(("main", "origin/main", "refs/heads/main"), 2)))
 SUMMARIES = "[{id: all, to: [chat], occasions: [summary]}]"

@@ -8,10 +8,10 @@ import pytest
 from msgspec import json, structs
 from notification_simulator import DAY, START, NotifySimulator, ScenarioSpec, make_past_scenario, make_routing, occasions
 
-from meshkit_chaos.history.data_model import RunContext
-from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.notify.delivery_types import NotifyAction
-from meshkit_chaos.notify.recurring_failure_history import find_later_pass
+from meshkit_chaos.history.model import RunContext
+from meshkit_chaos.notify.decisions.recurrence import find_later_pass
+from meshkit_chaos.notify.model import NotifyAction
+from meshkit_chaos.slo.json_codec import decode, encode
 
 NIGHTLY = "nightly: {trigger: nightly}"
 FAILS = ScenarioSpec("leader-killed", "fail")

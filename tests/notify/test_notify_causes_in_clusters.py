@@ -8,9 +8,9 @@ import pytest
 from msgspec import structs
 from notification_simulator import NotifySimulator, ScenarioSpec, make_routing, occasions
 
-from meshkit_chaos.history.data_model import RunContext
-from meshkit_chaos.notify.missing_jobs import describe_missing
-from meshkit_chaos.notify.nightly_and_environment_messages import NightResults
+from meshkit_chaos.history.model import RunContext
+from meshkit_chaos.notify.decisions.jobs import describe_missing
+from meshkit_chaos.notify.messages.nightly import NightResults
 
 PASSES, FAILS = ScenarioSpec("leader-killed"), ScenarioSpec("leader-killed", "fail")
 ALL_CLUSTERS = range(14)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from notification_simulator import NotifySimulator, ScenarioSpec, make_routing
 
-from meshkit_chaos.notify.missing_jobs import ProjectJobs
+from meshkit_chaos.notify.decisions.jobs import ProjectJobs
 
 OPENED, CLOSED, DIRTY = "first-failure", "recovered", "environment-dirty"
 

@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.sampling.servers.requests import SourceSecrets
+from meshkit_chaos.notify.channels.context import SenderContext
 from meshkit_chaos.notify.channels.github.issue_tracker import GitHubTracker
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.settings_base_class import Channel
-from meshkit_chaos.notify.routes_loader import load_routing
-from meshkit_chaos.notify.ticket_sender import TicketSender
+from meshkit_chaos.notify.channels.settings import Channel
+from meshkit_chaos.notify.routes.loader import load_routing
+from meshkit_chaos.notify.tickets.sender import TicketSender
 
 VARIABLES = {"A": "https://hooks.example.com/xyz", "B": "a-secret-of-the-mesh"}
 CHANNEL_YAML = {

@@ -33,15 +33,15 @@ from pipeline_storm import ROUTES, TOKENS
 from threaded_server import serve_in_thread
 from virtual_runs import ENVIRONMENT, scenario_file_text, scenario_text
 
-from meshkit_chaos.campaign.invocation_event_log import read_invocation_log
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.environment_leases import Leases
-from meshkit_chaos.history.index_consistency_check import verify_history
-from meshkit_chaos.history.index_tables import metadata
-from meshkit_chaos.history.outage_retry import WAIT_VARIABLE
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.storage_url_opener import open_history
+from meshkit_chaos.history.index.tables import metadata
+from meshkit_chaos.history.leases import Leases
+from meshkit_chaos.history.maintenance.verification import verify_history
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.retry import WAIT_VARIABLE
+from meshkit_chaos.history.store import History
+from meshkit_chaos.verdict.invocation_log import read_invocation_log
 
 CLUSTERS = int(os.environ.get("MESHKIT_CHAOS_CLUSTERS", "12"))
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(max(600, 9 * CLUSTERS))]

@@ -17,10 +17,10 @@ from in_process_cli import CommandOutcome, command, write_scenario_files
 from threaded_server import FaultyHandler, serve_in_thread
 from virtual_runs import scenario_file_text, scenario_text
 
-from meshkit_chaos.clock import format_utc_minute
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
-from meshkit_chaos.notify.route_matching import RoutedEvent, match_route
-from meshkit_chaos.notify.routing_config_model import Route
+from meshkit_chaos.base.clock import format_utc_minute
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
+from meshkit_chaos.notify.routes.matching import RoutedEvent, match_route
+from meshkit_chaos.notify.routes.model import Route
 
 TOKEN = "ghp_hunter2hunter2hunter2"
 FAILING = scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))

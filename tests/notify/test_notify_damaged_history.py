@@ -15,9 +15,9 @@ from msgspec import structs
 from threaded_server import serve_in_thread
 from virtual_runs import scenario_file_text, scenario_text
 
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.evaluation_entry_point import close_decision
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.gate.decision.evaluate import close_decision
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.slo.json_codec import encode
 
 FAILING = scenario_file_text(scenario_text(objectives="[{converge: one-leader, within: 500ms}]"))
 DAMAGE, REMEDY = "the file bundles/2026/11/second.tar.gz is damaged", "run `meshkit-chaos history repair`"

@@ -11,10 +11,10 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 from notification_simulator import DAY, START, NotifySimulator, ScenarioSpec, make_routing
 
-from meshkit_chaos.history.data_model import PastInvocation, PastScenario
-from meshkit_chaos.notify.delivery_types import NotifyAction
-from meshkit_chaos.notify.recurring_failure_history import causes_of, clears_cause
-from meshkit_chaos.notify.result_notification_decisions import decide_notifications, night_of
+from meshkit_chaos.history.model import PastInvocation, PastScenario
+from meshkit_chaos.notify.decisions.recurrence import causes_of, clears_cause
+from meshkit_chaos.notify.decisions.results import decide_notifications, night_of
+from meshkit_chaos.notify.model import NotifyAction
 from thoroughness import examples
 
 PROPERTY_SETTINGS = settings(max_examples=examples(40), phases=(Phase.explicit, Phase.generate), print_blob=False)

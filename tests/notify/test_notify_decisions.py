@@ -17,10 +17,10 @@ from notification_simulator import (
     occasions,
 )
 
-from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.message_part_builders import build_repro_command
-from meshkit_chaos.notify.result_notification_decisions import decide_notifications, night_of
-from meshkit_chaos.notify.route_matching import explain_routing
+from meshkit_chaos.notify.decisions.causes import Cause
+from meshkit_chaos.notify.decisions.results import decide_notifications, night_of
+from meshkit_chaos.notify.messages.parts import build_repro_command
+from meshkit_chaos.notify.routes.matching import explain_routing
 
 FAILS = ScenarioSpec("leader-killed", "fail")
 PASSES = ScenarioSpec("leader-killed")

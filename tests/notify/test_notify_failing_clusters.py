@@ -16,12 +16,12 @@ from notification_simulator import DAY, SECOND, NotifySimulator, ScenarioSpec, m
 from notification_simulator import START as FIRST_NIGHT
 from virtual_runs import scenario_file_text, scenario_text
 
-from meshkit_chaos.notify.delivery_types import NotifyAction
-from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message
-from meshkit_chaos.notify.missing_jobs import ProjectJobs
-from meshkit_chaos.notify.outbox import Outbox
-from meshkit_chaos.notify.result_import_and_enqueue import enqueue_for_stored
-from meshkit_chaos.notify.trigger_event_builders import build_results_trigger
+from meshkit_chaos.notify.decisions.jobs import ProjectJobs
+from meshkit_chaos.notify.messages.truncation import MessageLimits, fit_message
+from meshkit_chaos.notify.model import NotifyAction
+from meshkit_chaos.notify.outbox.enqueue import enqueue_for_stored
+from meshkit_chaos.notify.outbox.table import Outbox
+from meshkit_chaos.notify.triggers import build_results_trigger
 
 PASSES, FAILS = ScenarioSpec("leader-killed"), ScenarioSpec("leader-killed", "fail")
 ROUTES = "[{id: all, to: [chat, issues], occasions: [first-failure, still-failing, changed, recovered]}]"

@@ -7,17 +7,17 @@ from gate_builders import HOUR, NOW, make_decision, make_history, make_overrides
 from msgspec import structs
 from notification_simulator import DAY, NotifySimulator, ScenarioSpec, make_routing, occasions
 
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.gate.policy_data_model import Nightly
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.policy.model import Nightly
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.notify.delivery_types import NotifyAction, Receipt
-from meshkit_chaos.notify.gate_messages import build_gate_blocked_message
-from meshkit_chaos.notify.gate_notification_decisions import decide_gate, decide_overrides
-from meshkit_chaos.notify.missing_nightly_notifications import decide_nightly, describe_nightly_status
-from meshkit_chaos.notify.outbox import DROPPED
-from meshkit_chaos.notify.rate_limits import Slot, admit
-from meshkit_chaos.notify.result_notification_decisions import decide_notifications
-from meshkit_chaos.notify.sender_protocol import RateLimit
+from meshkit_chaos.notify.channels.protocol import RateLimit
+from meshkit_chaos.notify.decisions.gate import decide_gate, decide_overrides
+from meshkit_chaos.notify.decisions.missing_nightly import decide_nightly, describe_nightly_status
+from meshkit_chaos.notify.decisions.results import decide_notifications
+from meshkit_chaos.notify.messages.gate import build_gate_blocked_message
+from meshkit_chaos.notify.model import NotifyAction, Receipt
+from meshkit_chaos.notify.outbox.rate_limits import Slot, admit
+from meshkit_chaos.notify.outbox.table import DROPPED
 from meshkit_chaos.slo import Duration
 
 OVERRIDE = """version: 1

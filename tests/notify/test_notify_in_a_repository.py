@@ -13,7 +13,7 @@ from in_process_cli import command
 from life_model import FAST, MESH, ROUTES, SLOW
 from real_repository import REFS, commit_and_push, imported_run, start_repository, write_scenarios
 
-from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.history.model import PastScenario
 
 TICKETS = """version: 1
 project: alpha

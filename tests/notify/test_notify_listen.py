@@ -12,9 +12,9 @@ from pathlib import Path
 import httpx2
 import pytest
 
+from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.notify.routes.loader import load_routing
 from meshkit_chaos.notify.signing import HEADER, signature
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -11,9 +11,9 @@ from life_model import MESH, SLOW
 from notification_simulator import NotifySimulator, occasions
 from real_repository import APPROVAL_OPTIONS, REFS, commit_and_push, gate_decision, imported_run, start_repository
 
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.json_codec import convert
-from meshkit_chaos.notify.gate_notification_decisions import decide_gate
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.notify.decisions.gate import decide_gate
+from meshkit_chaos.slo.json_codec import convert
 
 
 def test_gate_opened_is_sent_after_a_check_of_the_merge_commit(tmp_path, monkeypatch):

@@ -11,7 +11,7 @@ from life_model import FAST, MESH
 from notification_simulator import CHANNELS, NotifySimulator, ScenarioSpec, make_routing
 from real_repository import commit_and_push, imported_run, start_repository, write_scenarios
 
-from meshkit_chaos.notify.missing_jobs import NO_JOBS, ProjectJobs
+from meshkit_chaos.notify.decisions.jobs import NO_JOBS, ProjectJobs
 
 ROUTES = "[{id: all, to: [chat], occasions: [summary]}]"
 FILES = {"a.yaml": "small.yaml", "b.yaml": "small.yaml"}

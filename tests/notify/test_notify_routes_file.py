@@ -12,13 +12,13 @@ from golden_files import check_golden
 from meshkit_chaos.notify.channels.alertmanager.sender import Alertmanager
 from meshkit_chaos.notify.channels.mail.sender import Email
 from meshkit_chaos.notify.channels.slack.sender import SlackBot
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
-from meshkit_chaos.notify.routes_file_yaml_keys import notify_reference, notify_schema
-from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.notify.routes.loader import load_routing
+from meshkit_chaos.notify.routes.schema import notify_reference, notify_schema
+from meshkit_chaos.notify.routes.settings import NotifyRules
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
-from meshkit_chaos.yaml_loading.lint_rule_catalogue import RULES
-from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems
-from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
+from meshkit_chaos.scenario.yaml.parser import parse_yaml
+from meshkit_chaos.scenario.yaml.problem_formatting import github_annotations, render_problems
+from meshkit_chaos.scenario.yaml.rules import RULES
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from gate_builders import SECOND, make_decision, make_history, make_result, make_run
 
-from meshkit_chaos.notify.message_part_builders import describe_failure
-from meshkit_chaos.notify.recurring_failure_history import causes_of
+from meshkit_chaos.notify.decisions.recurrence import causes_of
+from meshkit_chaos.notify.messages.parts import describe_failure
 
 
 @pytest.mark.parametrize("seconds", [(9, 6), (6, 9), (6, 9, 7)])

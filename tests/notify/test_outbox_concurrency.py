@@ -12,10 +12,11 @@ import pytest
 from postgres_server import run_postgres
 from scripted_channel import SECOND, make_action
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.history.database import database_ns
-from meshkit_chaos.history.storage_url_opener import open_history_at
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.history.index.database import database_ns
+from meshkit_chaos.history.opening import open_history_at
+from meshkit_chaos.notify.channels.protocol import AmbiguityPolicy, RateLimit, RequestPreview
+from meshkit_chaos.notify.model import (
     Delivered,
     Delivery,
     LookupFailed,
@@ -24,9 +25,8 @@ from meshkit_chaos.notify.delivery_types import (
     Receipt,
     SendOutcome,
 )
-from meshkit_chaos.notify.outbox import Outbox, enqueue
-from meshkit_chaos.notify.outbox_workers import RecordingObserver, WorkerOptions, flush
-from meshkit_chaos.notify.sender_protocol import AmbiguityPolicy, RateLimit, RequestPreview
+from meshkit_chaos.notify.outbox.table import Outbox, enqueue
+from meshkit_chaos.notify.outbox.workers import RecordingObserver, WorkerOptions, flush
 from meshkit_chaos.slo import Duration
 
 ROWS, THREADS, COURIERS = 60, 12, 6

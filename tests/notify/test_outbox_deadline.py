@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from meshkit_chaos.notify.outbox_workers import _run_worker
+from meshkit_chaos.notify.outbox.workers import _run_worker
 
 
 @pytest.mark.parametrize(

@@ -13,16 +13,16 @@ import sqlalchemy as sa
 from history_builder import open_test_history
 from scripted_channel import MINUTE, Killed, Scripted, ScriptedSender, Service, VirtualTime, make_action
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.dashboard.notification_status.page import build_deliveries_page
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.index_tables import outbox as outbox_table
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, SendOutcome
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.dashboard.pages.deliveries import build_deliveries_page
+from meshkit_chaos.history.index.tables import outbox as outbox_table
+from meshkit_chaos.history.store import History
+from meshkit_chaos.notify.model import Delivery, NotifyAction, SendOutcome
 from meshkit_chaos.notify.operations import DEFAULT_LEASE
-from meshkit_chaos.notify.outbox import Outbox, enqueue
-from meshkit_chaos.notify.outbox_claims import RetryPolicy, Wait
-from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions, flush, worker_name
+from meshkit_chaos.notify.outbox.claims import RetryPolicy, Wait
+from meshkit_chaos.notify.outbox.table import Outbox, enqueue
+from meshkit_chaos.notify.outbox.workers import ChannelWorker, RecordingObserver, WorkerOptions, flush, worker_name
 from meshkit_chaos.slo import Duration
 
 FAST_RETRIES = WorkerOptions(

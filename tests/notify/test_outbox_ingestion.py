@@ -11,17 +11,17 @@ from history_builder import evidence_of, make_variant, open_test_history, write_
 from msgspec import structs
 from scripted_channel import START, make_action
 
-from meshkit_chaos.history.bundle_evaluation import evaluate_evidence
-from meshkit_chaos.history.data_model import HistoryReader, InvocationResults
-from meshkit_chaos.history.evidence_archives import collect_evidence
-from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
-from meshkit_chaos.notify.outbox import Outbox, load_deliveries
-from meshkit_chaos.notify.result_import_and_enqueue import (
+from meshkit_chaos.history.files.bundles import collect_evidence
+from meshkit_chaos.history.importing.evaluation import evaluate_evidence
+from meshkit_chaos.history.model import HistoryReader, InvocationResults
+from meshkit_chaos.notify.model import Delivery, NotifyAction
+from meshkit_chaos.notify.outbox.enqueue import (
     Decider,
     enqueue_for_stored,
     enqueue_notifications,
     preview_notifications,
 )
+from meshkit_chaos.notify.outbox.table import Outbox, load_deliveries
 
 
 def make_deciders(stored: Sequence[InvocationResults]) -> list[Decider]:

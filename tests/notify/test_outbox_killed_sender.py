@@ -24,9 +24,9 @@ from sender_killing import KillingHandler, KillPhase, KillPoint, random_kill_poi
 from threaded_server import serve_in_thread
 from tracker_harness import TOKEN, make_action
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.notify.delivery_types import NotifyAction
-from meshkit_chaos.notify.outbox import Outbox, OutboxRow, enqueue
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.notify.model import NotifyAction
+from meshkit_chaos.notify.outbox.table import Outbox, OutboxRow, enqueue
 
 KILL_COUNT = int(os.environ.get("MESHKIT_CHAOS_DEATHS", "50"))
 ROUTES = """

@@ -16,10 +16,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
 from scripted_channel import ANSWERS, ARRIVES, SECOND, Killed, Scripted, ScriptedSender, Service, VirtualTime, make_action
 
-from meshkit_chaos.notify.delivery_types import LookupResult, MaybeDelivered, SendOutcome
-from meshkit_chaos.notify.outbox import Outbox, enqueue
-from meshkit_chaos.notify.outbox_claims import Claim, ClaimQueue, RetryPolicy, SenderTraits, Wait
-from meshkit_chaos.notify.sender_protocol import AmbiguityPolicy, RateLimit
+from meshkit_chaos.notify.channels.protocol import AmbiguityPolicy, RateLimit
+from meshkit_chaos.notify.model import LookupResult, MaybeDelivered, SendOutcome
+from meshkit_chaos.notify.outbox.claims import Claim, ClaimQueue, RetryPolicy, SenderTraits, Wait
+from meshkit_chaos.notify.outbox.table import Outbox, enqueue
 from meshkit_chaos.slo import Duration
 
 LAG = Duration(30 * SECOND)

@@ -12,12 +12,12 @@ from history_builder import open_test_history
 from msgspec import structs
 from scripted_channel import MINUTE, SECOND, START, Killed, Scripted, ScriptedSender, Service, VirtualTime, make_action
 
-from meshkit_chaos.errors import UsageError
-from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction
-from meshkit_chaos.notify.outbox import HELD, Outbox, OutboxRow, enqueue
-from meshkit_chaos.notify.outbox_claims import RetryPolicy, Wait
-from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions
-from meshkit_chaos.notify.sender_protocol import RateLimit
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.notify.channels.protocol import RateLimit
+from meshkit_chaos.notify.model import Delivery, NotifyAction
+from meshkit_chaos.notify.outbox.claims import RetryPolicy, Wait
+from meshkit_chaos.notify.outbox.table import HELD, Outbox, OutboxRow, enqueue
+from meshkit_chaos.notify.outbox.workers import ChannelWorker, RecordingObserver, WorkerOptions
 from meshkit_chaos.slo import Duration
 
 RETRY_POLICY = RetryPolicy(attempts=8, lease=MINUTE)

@@ -12,8 +12,8 @@ from fake_github import FakeGitHub
 from threaded_server import Fault
 from tracker_harness import TOKEN, TrackerHarness, github, jira
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.environments.network.loopback_server import HttpResponse
+from meshkit_chaos.notify.model import (
     Delivered,
     LookupFailed,
     MaybeDelivered,

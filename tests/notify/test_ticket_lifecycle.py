@@ -9,9 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import structs
 
-from meshkit_chaos.notify.delivery_types import FailureStatus, Ticket
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules
-from meshkit_chaos.notify.ticket_lifecycle import TicketOperation, TicketStep, TrackerTicket, choose_ticket_step, newest_closed
+from meshkit_chaos.notify.model import FailureStatus, Ticket
+from meshkit_chaos.notify.routes.settings import NotifyRules
+from meshkit_chaos.notify.tickets.lifecycle import TicketOperation, TicketStep, TrackerTicket, choose_ticket_step, newest_closed
 from meshkit_chaos.slo import Duration
 from thoroughness import examples
 

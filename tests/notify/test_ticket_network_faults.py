@@ -14,9 +14,9 @@ from fake_github import FakeGitHub
 from threaded_server import Fault
 from tracker_harness import TrackerHarness, github, jira, make_action
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
+from meshkit_chaos.environments.network.loopback_server import HttpResponse
 from meshkit_chaos.notify.channels.jira.atlassian_document import to_plain_text
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.notify.model import (
     Delivered,
     Delivery,
     Found,
@@ -25,7 +25,7 @@ from meshkit_chaos.notify.delivery_types import (
     NotifyAction,
     RetryLater,
 )
-from meshkit_chaos.notify.ticket_text import delivery_key, has_delivery_marker
+from meshkit_chaos.notify.tickets.text import delivery_key, has_delivery_marker
 from thoroughness import sample_cases
 
 FAULTS: tuple[Fault, ...] = (

@@ -19,9 +19,9 @@ from tracker_harness import CAUSE, DAY, START, make_action, make_message
 from golden_files import check_golden
 from meshkit_chaos.notify.channels.github.issue_markdown import MAX_CHARS, parse_handle, render_issue_text, utf16_length
 from meshkit_chaos.notify.channels.jira import atlassian_document
-from meshkit_chaos.notify.sparkline import Fact, Link, Message, Point, Section, Trend
-from meshkit_chaos.notify.ticket_lifecycle import TicketStep, TrackerTicket
-from meshkit_chaos.notify.ticket_text import (
+from meshkit_chaos.notify.messages.content import Fact, Link, Message, Point, Section, Trend
+from meshkit_chaos.notify.tickets.lifecycle import TicketStep, TrackerTicket
+from meshkit_chaos.notify.tickets.text import (
     TextBlock,
     TrackerOwner,
     build_comment,

@@ -18,7 +18,7 @@ from jsonschema import Draft4Validator
 from openapi_contract import CONTRACTS_DIR, GITHUB_ISSUES, JIRA_ISSUES, Contract, extract_adf_schema, extract_operations
 from tracker_harness import START, TOKEN, USER, TrackerHarness, github, jira, make_action
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
 from unpacking import untar
 
 ISSUES = "/repos/acme/mesh/issues"

@@ -16,11 +16,11 @@ from history_builder import open_test_history as history
 from scripted_channel import MINUTE, VirtualTime
 from threaded_server import Fault, closed_address
 
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse
-from meshkit_chaos.notify.outbox import Outbox, enqueue
-from meshkit_chaos.notify.outbox_claims import RetryPolicy, Wait
-from meshkit_chaos.notify.outbox_workers import ChannelWorker, RecordingObserver, WorkerOptions
-from meshkit_chaos.notify.sender_protocol import Sender
+from meshkit_chaos.environments.network.loopback_server import HttpResponse
+from meshkit_chaos.notify.channels.protocol import Sender
+from meshkit_chaos.notify.outbox.claims import RetryPolicy, Wait
+from meshkit_chaos.notify.outbox.table import Outbox, enqueue
+from meshkit_chaos.notify.outbox.workers import ChannelWorker, RecordingObserver, WorkerOptions
 
 TRANSIENT_FAULTS: tuple[Fault, ...] = (
     HttpResponse(status=429, headers={"Retry-After": "30"}),

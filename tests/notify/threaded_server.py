@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
-from meshkit_chaos.metric_collection.loopback_http_server import Handler, HttpResponse, Request, serve_on_loopback
+from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request, serve_on_loopback
 
 Fault = Literal["cut-before", "cut-after", "silent", "late", "drip", "oversized", "half"] | HttpResponse
 """A way in which the server mishandles one request.

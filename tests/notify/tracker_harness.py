@@ -12,17 +12,17 @@ from fake_github import FakeGitHub
 from fake_jira import FakeJira
 from threaded_server import Fault, FaultyHandler, serve_in_thread
 
-from meshkit_chaos.clock import Clock, ManualClock
-from meshkit_chaos.metric_collection.metrics_server_requests import SourceSecrets
+from meshkit_chaos.base.clock import Clock, ManualClock
+from meshkit_chaos.environments.sampling.servers.requests import SourceSecrets
+from meshkit_chaos.notify.channels.context import SenderContext
 from meshkit_chaos.notify.channels.github.issue_tracker import GitHubIssues
 from meshkit_chaos.notify.channels.jira.issue_tracker import Jira
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.timeout_and_tls_settings import ServerReach
-from meshkit_chaos.notify.delivery_types import Delivered, Delivery, FailureStatus, NotifyAction, Occasion, SendOutcome, Ticket
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import NotifyRules, Owner
-from meshkit_chaos.notify.sender_protocol import Sender
-from meshkit_chaos.notify.sparkline import Fact, Link, Message, Point, Section, Trend
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.notify.channels.protocol import Sender
+from meshkit_chaos.notify.channels.transport import ServerReach
+from meshkit_chaos.notify.messages.content import Fact, Link, Message, Point, Section, Trend
+from meshkit_chaos.notify.model import Delivered, Delivery, FailureStatus, NotifyAction, Occasion, SendOutcome, Ticket
+from meshkit_chaos.notify.routes.settings import NotifyRules, Owner
+from meshkit_chaos.scenario.environment.settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 SECOND = 10**9

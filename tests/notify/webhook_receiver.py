@@ -6,8 +6,8 @@ import json
 from dataclasses import dataclass, field
 from typing import Any
 
-from meshkit_chaos.clock import Clock
-from meshkit_chaos.metric_collection.loopback_http_server import HttpResponse, Request
+from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.environments.network.loopback_server import HttpResponse, Request
 from meshkit_chaos.notify.signing import HEADER, verified
 
 

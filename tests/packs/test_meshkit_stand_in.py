@@ -18,10 +18,10 @@ from typing import Any
 
 import pytest
 
-from meshkit_chaos.authoring.scenario_pack_lookup import find_pack
+from meshkit_chaos.authoring.packs import find_pack
 from meshkit_chaos.environments.kinds.process.certificates.store import Validity, new_authority, to_pkcs12
-from meshkit_chaos.environments.kinds.process.member_spec_resolution import free_ports
-from meshkit_chaos.scenario.metrics_server_settings import KeyKind
+from meshkit_chaos.environments.kinds.process.specs import free_ports
+from meshkit_chaos.scenario.environment.settings import KeyKind
 
 RECORDED_RESPONSES = Path(__file__).parent / "meshkit_answers"
 JSON = {"Content-Type": "application/json"}

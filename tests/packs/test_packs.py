@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from in_process_cli import command
 
-from meshkit_chaos.authoring.scenario_pack_lookup import list_packs
-from meshkit_chaos.pipelines.policy_fit_checks import find_unrun_scenarios, read_project_policy
-from meshkit_chaos.project.lookup import project_or_defaults
+from meshkit_chaos.authoring.packs import list_packs
+from meshkit_chaos.ci.pipelines.checks.policy import find_unrun_scenarios, read_project_policy
+from meshkit_chaos.scenario.project.lookup import project_or_defaults
 
 README_ROW = re.compile(r"^\| `([a-z0-9-]+)` \| ", re.MULTILINE)
 FAILING_ROW = re.compile(r"^\| `([a-z0-9-]+)` \| fail \| ", re.MULTILINE)

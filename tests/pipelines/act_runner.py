@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
 
-from meshkit_chaos.pipelines.generator import PINS
+from meshkit_chaos.ci.pipelines.generator import PINS
 
 ROOT = Path(__file__).resolve().parents[2]
 STANDINS = Path(__file__).parent / "standins"

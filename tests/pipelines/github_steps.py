@@ -16,7 +16,7 @@ from typing import Any
 
 from shipped_pipelines import parse_pipeline_yaml
 
-from meshkit_chaos.environments.process_lookup_by_marker import read_process_stat
+from meshkit_chaos.environments.commands.processes import read_process_stat
 
 INTERRUPTED_S, TERMINATED_S = 7.5, 2.5
 SHELL = ("bash", "-e")

@@ -11,10 +11,10 @@ from typing import Any
 import yaml
 from msgspec import structs
 
-from meshkit_chaos.pipelines.generator import render_pipeline_files
-from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.settings import PipelineSettings, validate_settings
-from meshkit_chaos.project.settings import Cluster, ProjectSettings
+from meshkit_chaos.ci.pipelines.generator import render_pipeline_files
+from meshkit_chaos.ci.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.ci.pipelines.settings import PipelineSettings, validate_settings
+from meshkit_chaos.scenario.project.settings import Cluster, ProjectSettings
 
 ROOT = Path(__file__).resolve().parents[2]
 COMPOSITE_ACTION = "action.yml"

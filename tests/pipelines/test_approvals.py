@@ -7,8 +7,8 @@ import json
 import pytest
 from fake_approvals_api import APPROVAL_ID, STAGE_ID, azure_approval, make_azure_timeline
 
-from meshkit_chaos.errors import CannotRun, UsageError
-from meshkit_chaos.pipelines.deployment_approver_lookup import azure_approver, find_approval_id, github_approver
+from meshkit_chaos.base.errors import CannotRun, UsageError
+from meshkit_chaos.ci.pipelines.approvals import azure_approver, find_approval_id, github_approver
 
 
 def make_github_approval(login: str, state: str = "approved", environment: str = "chaos-override") -> dict[str, object]:

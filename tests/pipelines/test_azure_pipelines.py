@@ -16,9 +16,9 @@ from shipped_pipelines import CLUSTER_SETTINGS, FULL_SETTINGS, ROOT, render_pipe
 from starter_repository import INSTALL, StarterRepository
 from threaded_server import serve_in_thread
 
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.ci.results_directory import find_results
-from meshkit_chaos.pipelines.workflow_file_parser import read_definition
+from meshkit_chaos.ci.jobs.workspace import find_results
+from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -15,9 +15,9 @@ from github_steps import cancel_step, find_step, start_step
 from lab_runs import Sandbox, wait_for
 
 from command_stopping import stop_command
-from meshkit_chaos.campaign.result_loader import read_results
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import parse_lines
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import parse_lines
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(300)]
 NIGHTLY = (ROOT / ".github/workflows/chaos-nightly.yml").read_text()

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from meshkit_chaos.ci.pipelines.annotations import format_annotations
+from meshkit_chaos.ci.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.judge.verdict_and_finding_types import EnvironmentName, InvocationVerdict, Repetition, VerdictName
-from meshkit_chaos.pipelines.ci_annotations import format_annotations
-from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.verdict.model import EnvironmentName, InvocationVerdict, Repetition, VerdictName
 
 SIMULATED = Path(__file__).resolve().parents[2] / "src/meshkit_chaos/starter/simulated-mesh.yaml"
 SCENARIOS = Path(__file__).resolve().parents[2] / "src/meshkit_chaos/demo/chaos-scenarios.yaml"

@@ -12,9 +12,9 @@ from act_runner import ActRepository, WorkflowResult
 from fake_github import FakeGitHub
 from threaded_server import serve_in_thread
 
-from meshkit_chaos.campaign.result_loader import read_results
+from meshkit_chaos.ci.pipelines.generator import PINS
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.pipelines.generator import PINS
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab, pytest.mark.timeout(1500)]
 LAB = "src/meshkit_chaos/demo/etcd-lab.yaml"

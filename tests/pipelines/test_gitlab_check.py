@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from shipped_pipelines import CLUSTER_SETTINGS, FULL_SETTINGS, render_pipelines, with_changes
 
+from meshkit_chaos.base.errors import DocumentError
+from meshkit_chaos.ci.pipelines.checks.hidden_failures import find_pipeline_problems
+from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.errors import DocumentError
-from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems
-from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 
 INCLUDE = "include: .gitlab/chaos.yml\n"
 GATE = "gate: {script: meshkit-chaos ci gate --trusted-branch main}\n"

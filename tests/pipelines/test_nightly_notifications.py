@@ -23,9 +23,9 @@ from fake_slack import FakeSlack
 from shipped_pipelines import parse_pipeline_yaml
 from threaded_server import serve_in_thread
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.dashboard.shared.page_url_paths import run_page
+from meshkit_chaos.dashboard.urls import run_page
+from meshkit_chaos.verdict.results import read_results
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500)]
 SCENARIOS = "src/meshkit_chaos/demo/chaos-scenarios.yaml"

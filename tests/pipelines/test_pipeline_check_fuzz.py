@@ -8,10 +8,10 @@ import json
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.errors import DocumentError
-from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos
-from meshkit_chaos.pipelines.platforms.registry import PLATFORMS
-from meshkit_chaos.pipelines.workflow_file_parser import read_definition
+from meshkit_chaos.base.errors import DocumentError
+from meshkit_chaos.ci.pipelines.checks.hidden_failures import find_pipeline_problems, uses_meshkit_chaos
+from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
+from meshkit_chaos.ci.pipelines.platforms.registry import PLATFORMS
 from thoroughness import examples
 
 KEYS = st.sampled_from(

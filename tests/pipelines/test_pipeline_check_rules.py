@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from shipped_pipelines import read_own_pipelines, render_user_pipelines
 
-from meshkit_chaos.errors import DocumentError
-from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems, uses_meshkit_chaos
-from meshkit_chaos.pipelines.lint_rule_catalogue import RULES
-from meshkit_chaos.pipelines.workflow_file_parser import read_definition
+from meshkit_chaos.base.errors import DocumentError
+from meshkit_chaos.ci.pipelines.checks.hidden_failures import find_pipeline_problems, uses_meshkit_chaos
+from meshkit_chaos.ci.pipelines.checks.rules import RULES
+from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
 
 SCRIPTED = Path(__file__).with_name("scripted")
 """Pipelines that call each command themselves, instead of the ``ci`` commands."""

@@ -16,7 +16,7 @@ from shipped_pipelines import (
     with_changes,
 )
 
-from meshkit_chaos.pipelines.generator import PINS
+from meshkit_chaos.ci.pipelines.generator import PINS
 
 pytestmark = pytest.mark.slow
 _ZIZMOR = ("--offline", "--no-progress", "--quiet", f"--config={Path(__file__).parent / 'zizmor.yml'}")

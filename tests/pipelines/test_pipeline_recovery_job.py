@@ -12,7 +12,7 @@ import pytest
 from file_mesh import FileMesh
 from shipped_pipelines import PLAIN_SETTINGS, parse_pipeline_yaml, with_changes
 
-from meshkit_chaos.pipelines.generator import render_pipeline_files
+from meshkit_chaos.ci.pipelines.generator import render_pipeline_files
 
 SETTINGS = with_changes(PLAIN_SETTINGS, allow_commands=True)
 

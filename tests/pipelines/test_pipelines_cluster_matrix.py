@@ -12,8 +12,8 @@ from azure_runner import Agent
 from github_jobs import parse_workflow_cached
 from shipped_pipelines import CLUSTER_SETTINGS, render_user_pipelines
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.verdict.results import read_results
 
 MATRIX = """version: 1
 clusters:

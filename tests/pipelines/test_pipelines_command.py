@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from shipped_pipelines import COMPOSITE_ACTION, ROOT, parse_pipeline_yaml, read_own_pipelines
 
+from meshkit_chaos.ci.pipelines.generator import PINS
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.pipelines.generator import PINS
 
 INIT = ("pipelines", "init", "github", "--env", "etcd-lab.yaml")
 

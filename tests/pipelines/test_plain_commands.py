@@ -8,10 +8,10 @@ import re
 import pytest
 from shipped_pipelines import INSTALL, ROOT
 
+from meshkit_chaos.ci.pipelines.checks.hidden_failures import find_pipeline_problems
+from meshkit_chaos.ci.pipelines.checks.jobs import COMMANDS, find_tool_calls
+from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
 from meshkit_chaos.cli.app import cli
-from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems
-from meshkit_chaos.pipelines.job_classification import COMMANDS, find_tool_calls
-from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 
 PIPELINES = {
     "github": "jobs: {a: {steps: [{run: ls | wc}, {run: %s}]}}",

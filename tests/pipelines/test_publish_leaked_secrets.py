@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from history_builder import evidence_of, write_results_dir
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
+from meshkit_chaos.verdict.results import read_results
 
 SECRET_VALUE = "plain-but-secret"
 

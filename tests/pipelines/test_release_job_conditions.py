@@ -11,9 +11,9 @@ import yaml
 from github_jobs import StepOutputs, WorkflowSimulator
 from shipped_pipelines import ROOT, parse_pipeline_yaml, read_own_pipelines, render_user_pipelines
 
+from meshkit_chaos.ci.pipelines.checks.hidden_failures import find_pipeline_problems
+from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.pipelines.false_green_checks import find_pipeline_problems
-from meshkit_chaos.pipelines.workflow_file_parser import read_definition
 
 GATE = ".github/workflows/chaos-release-gate.yml"
 NOTIFY = ".github/workflows/chaos-tell.yml"

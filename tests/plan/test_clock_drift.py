@@ -6,7 +6,7 @@ import pytest
 
 from meshkit_chaos.plan import capabilities_of
 from meshkit_chaos.plan.feasibility import find_plan_rejections
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 
 ENVIRONMENT = "{version: 1, name: lab, kind: process, members: [a], command: [node], ports: [main], %s}"
 SCENARIOS = """version: 1

@@ -9,9 +9,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from virtual_runs import ENVIRONMENT, SECOND, plan_of, scenario_file_text, scenario_text
 
-from meshkit_chaos.json_codec import to_plain_data
 from meshkit_chaos.plan import seed_of_night, seeded_injection_offset
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.json_codec import to_plain_data
 from thoroughness import examples
 
 WINDOW = Duration(10 * SECOND)

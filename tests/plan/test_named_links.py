@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from virtual_runs import ENVIRONMENT, plan_of, scenario_file_text, scenario_text
 
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.base.errors import CannotRun
 
 WITH_CLIENT = ENVIRONMENT.replace("count: 3", "count: 4") + "clients: [{name: load, command: [load]}]\n"
 

@@ -20,8 +20,7 @@ from virtual_runs import (
     scenario_text,
 )
 
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.plan import (
     Capabilities,
     HoldNode,
@@ -47,6 +46,7 @@ from meshkit_chaos.scenario.model import (
     WaitStep,
 )
 from meshkit_chaos.slo import Duration, Objective, Ratio
+from meshkit_chaos.slo.json_codec import encode
 
 NAMES = st.sampled_from([f"node-{number}" for number in range(1, 13)])
 

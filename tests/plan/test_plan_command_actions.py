@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshkit_chaos.scenario.environment_kinds.attached.kind import COMMAND_LEVERS
-from meshkit_chaos.scenario.environment_kinds.attached.yaml_schema import LeversText
+from meshkit_chaos.scenario.environment_kinds.attached.schema import LeversText
 
 
 def test_command_actions_match_the_schema_keys() -> None:

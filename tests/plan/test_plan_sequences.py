@@ -17,8 +17,7 @@ from virtual_runs import (
     scenario_text,
 )
 
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.json_codec import decode, encode
+from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.plan import (
     AdjustNode,
     HoldNode,
@@ -31,6 +30,7 @@ from meshkit_chaos.plan import (
     step_of,
 )
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.json_codec import decode, encode
 
 OPTIONAL = "[{converge: one-leader, within: 5s, disturbance: optional}]"
 

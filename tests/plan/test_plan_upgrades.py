@@ -6,13 +6,13 @@ import subprocess
 
 import pytest
 
-from meshkit_chaos.environments.version_overrides import images_at_version
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
-from meshkit_chaos.execution.last_release import with_last_release
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.binaries.version_overrides import images_at_version
 from meshkit_chaos.plan import capabilities_of, make_plan
-from meshkit_chaos.plan.upgrade_steps import require_upgrade_permission, upgrade_nodes
-from meshkit_chaos.project.release_tags import sort_releases
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.plan.upgrades import require_upgrade_permission, upgrade_nodes
+from meshkit_chaos.run.builds.last_release import with_last_release
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.scenario.project.release_tags import sort_releases
 
 PROCESS = "kind: process, members: [a, b, c], vars: {program: new}, command: ['${var.program}']"
 RUNNING = "kind: compose, members: [a, b, c], compose: {project: staging}"

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from meshkit_chaos import api
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.gate.scenario_strictness import find_relaxations
-from meshkit_chaos.input_files import load_scenarios_and_environment
-from meshkit_chaos.plan.write_permission import find_writers
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.gate.decision.strictness import find_relaxations
+from meshkit_chaos.plan.permissions import find_writers
+from meshkit_chaos.scenario.input_files import load_scenarios_and_environment
 
 CHECKS = [
     {"http": {"url": "http://${member.host}:${member.port.main}/"}},

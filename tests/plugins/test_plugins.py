@@ -17,8 +17,8 @@ import pytest
 import yaml
 
 from meshkit_chaos.faults import CATALOGUE, Join, Kill, Lift, Pause, Resume, Start, Stop, Unshape
-from meshkit_chaos.faults.plugin_guards import guard_plugin_fault
-from meshkit_chaos.run_journal.completed_run_data import _open_window
+from meshkit_chaos.faults.guards import guard_plugin_fault
+from meshkit_chaos.verdict.journal.record import _open_window
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "plugin"
 GROUPS = {"faults": "hung-restart", "environments": "web-servers", "channels": "logfile"}

@@ -17,7 +17,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from meshkit_chaos.promql import Labels, Series
+from meshkit_chaos.slo.promql import Labels, Series
 
 _DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from meshkit_chaos.promql import EvaluationSettings, Series, Vector, evaluate, make_labels, parse
+from meshkit_chaos.slo.promql import EvaluationSettings, Series, Vector, evaluate, make_labels, parse
 
 SECOND = 10**9
 Points = Sequence[tuple[float, float]]

@@ -8,10 +8,10 @@ from typing import Literal
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.promql import EvaluationSettings, Evaluator, make_labels, parse
-from meshkit_chaos.promql.series_and_storage_types import STALE, Series
-from meshkit_chaos.promql.series_selection import ChangeCache
-from meshkit_chaos.run_journal.sample_rows import Samples
+from meshkit_chaos.slo.promql import EvaluationSettings, Evaluator, make_labels, parse
+from meshkit_chaos.slo.promql.selection import ChangeCache
+from meshkit_chaos.slo.promql.storage import STALE, Series
+from meshkit_chaos.verdict.journal.samples import Samples
 
 SAMPLES = st.dictionaries(st.integers(0, 12), st.sampled_from([1.0, 1.0, 0.0, -0.0, math.nan, STALE]))
 QUERY = parse("min(a)")

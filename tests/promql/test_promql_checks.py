@@ -7,7 +7,8 @@ import math
 import pytest
 from promql_literal_storage import SECOND, make_storage
 
-from meshkit_chaos.promql import (
+from meshkit_chaos.slo import Band
+from meshkit_chaos.slo.promql import (
     EvaluationSettings,
     ManySeries,
     NoData,
@@ -26,7 +27,6 @@ from meshkit_chaos.promql import (
     returns_at_most_one_series,
     to_single_number,
 )
-from meshkit_chaos.slo import Band
 
 
 @pytest.mark.parametrize(

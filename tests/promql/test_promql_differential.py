@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import pytest
 from prometheus_server import Answer, PrometheusServer
 
-from meshkit_chaos.promql import STALE, EvaluationError, EvaluationSettings, Series, Vector, evaluate, make_labels, parse
+from meshkit_chaos.slo.promql import STALE, EvaluationError, EvaluationSettings, Series, Vector, evaluate, make_labels, parse
 
 pytestmark = [
     pytest.mark.slow,

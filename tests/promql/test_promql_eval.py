@@ -7,7 +7,17 @@ import math
 import pytest
 from promql_literal_storage import SECOND, eval_promql, evenly_spaced, make_storage, series
 
-from meshkit_chaos.promql import STALE, EvaluationError, EvaluationSettings, Evaluator, Scalar, Series, Vector, evaluate, parse
+from meshkit_chaos.slo.promql import (
+    STALE,
+    EvaluationError,
+    EvaluationSettings,
+    Evaluator,
+    Scalar,
+    Series,
+    Vector,
+    evaluate,
+    parse,
+)
 
 CLOSED = EvaluationSettings(range_boundaries="closed")
 NAN, INF = math.nan, math.inf

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.promql import PromQLError, Query, UnsupportedPromQL, parse
-from meshkit_chaos.promql.syntax_tree import Aggregation, Binary, Matching
+from meshkit_chaos.slo.promql import PromQLError, Query, UnsupportedPromQL, parse
+from meshkit_chaos.slo.promql.syntax_tree import Aggregation, Binary, Matching
 
 SECOND = 10**9
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.promql.label_regex import Pattern, PatternError
+from meshkit_chaos.slo.promql.label_regex import Pattern, PatternError
 
 
 @pytest.mark.parametrize(

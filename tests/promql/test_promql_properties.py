@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from promql_literal_storage import SECOND, LiteralStorage, eval_promql
 
-from meshkit_chaos.promql import STALE, EvaluationSettings, NoData, Series, evaluate, make_labels, parse, to_single_number
+from meshkit_chaos.slo.promql import STALE, EvaluationSettings, NoData, Series, evaluate, make_labels, parse, to_single_number
 
 CLOSED = EvaluationSettings(range_boundaries="closed")
 _values = st.floats(-1e6, 1e6) | st.integers(0, 5).map(float)

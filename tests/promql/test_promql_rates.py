@@ -7,7 +7,7 @@ import math
 import pytest
 from promql_literal_storage import eval_promql, evenly_spaced, make_storage
 
-from meshkit_chaos.promql import STALE, EvaluationSettings
+from meshkit_chaos.slo.promql import STALE, EvaluationSettings
 
 CLOSED = EvaluationSettings(range_boundaries="closed")
 

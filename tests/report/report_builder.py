@@ -9,14 +9,14 @@ from itertools import count
 from msgspec import structs
 
 from meshkit_chaos.faults import Kill, MemberState, Start
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict, Measurement, Repetition, Share, Verdict
-from meshkit_chaos.plan.graph_node_types import Capabilities, HoldNode, InjectNode, Plan, RevertNode
-from meshkit_chaos.report.report_data import InvocationReport, Plot, RunReport
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription
+from meshkit_chaos.plan.nodes import Capabilities, HoldNode, InjectNode, Plan, RevertNode
+from meshkit_chaos.report.data import InvocationReport, Plot, RunReport
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import BlastRadius, FaultStep, Rollback, Scenario, SteadyState, Target
 from meshkit_chaos.slo import Band, Duration, Goodness, Indicator, Objective
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.model import Finding, InvocationVerdict, Measurement, Repetition, Share, Verdict
 
 TITLES = {
     "leader-killed": "A new leader after the old one is killed",

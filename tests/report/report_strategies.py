@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hypothesis import strategies as st
 
-from meshkit_chaos.judge.verdict_and_finding_types import (
+from meshkit_chaos.verdict.model import (
     EnvironmentName,
     Finding,
     FindingAbout,

@@ -8,12 +8,12 @@ import pytest
 import report_builder as build
 from msgspec import structs
 
-from meshkit_chaos.gate.decision_data_model import Decision, Item
-from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
-from meshkit_chaos.native_binaries.build_differences import BuildReport
-from meshkit_chaos.report.binary_verification_reports import build_junit
-from meshkit_chaos.report.gate_junit import decision_junit
+from meshkit_chaos.environments.binaries.build_report import BuildReport
+from meshkit_chaos.gate.model import Decision, Item
+from meshkit_chaos.gate.output.data import decision_junit
+from meshkit_chaos.report.binaries import build_junit
 from meshkit_chaos.report.junit import junit_xml
+from meshkit_chaos.verdict.model import InvocationVerdict
 
 
 def extract_case_ids(document: bytes) -> set[tuple[str, str]]:

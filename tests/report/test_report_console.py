@@ -13,16 +13,16 @@ from msgspec import structs
 from report_strategies import invocations
 from rich.console import Console
 
-from meshkit_chaos.faults.member_action_types import Kill, SelectVersion, Start
-from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.judge.machine_load import MACHINE_RESOURCES_ID
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict
-from meshkit_chaos.report import event_descriptions
+from meshkit_chaos.faults.actions import Kill, SelectVersion, Start
+from meshkit_chaos.report import events as event_descriptions
 from meshkit_chaos.report.console import ProgressFormatter, format_verdict_table
-from meshkit_chaos.report.live_progress_state import Progress, advance_clock, apply_entry
+from meshkit_chaos.report.labels import find_key_measurement, find_run_hint
+from meshkit_chaos.report.live_progress import Progress, advance_clock, apply_entry
 from meshkit_chaos.report.live_view import LiveView
-from meshkit_chaos.report.shared_labels_and_formats import find_key_measurement, find_run_hint
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.slo.json_codec import decode, encode
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.model import Finding, InvocationVerdict
+from meshkit_chaos.verdict.validity.machine_load import MACHINE_RESOURCES_ID
 from thoroughness import examples
 
 

@@ -15,12 +15,12 @@ from jinja2 import UndefinedError
 from msgspec import structs
 from report_strategies import HOSTILE, invocations
 
-from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
-from meshkit_chaos.report import html_report as html_module
-from meshkit_chaos.report.html_report import render_html_report
-from meshkit_chaos.report.report_data import InvocationReport, build_run_report
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.report.data import InvocationReport, build_run_report
+from meshkit_chaos.report.html import page as html_module
+from meshkit_chaos.report.html.page import render_html_report
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.model import InvocationVerdict
 from thoroughness import examples
 
 _VOID = frozenset({"meta", "br", "img", "input", "link", "hr"})

@@ -7,9 +7,9 @@ import re
 from msgspec import structs
 from synthetic_injections import make_injection_verdict
 
-from meshkit_chaos.judge.injection_offset_coverage import summarize_injections
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
-from meshkit_chaos.report.injection_offset_plot import plot_injection_offsets
+from meshkit_chaos.report.charts.injection_offsets import plot_injection_offsets
+from meshkit_chaos.verdict.model import Verdict
+from meshkit_chaos.verdict.repeats.injection_offsets import summarize_injections
 
 
 def draw_offset_chart(*runs: Verdict) -> str:

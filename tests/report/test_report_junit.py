@@ -12,9 +12,9 @@ from msgspec import structs
 from report_strategies import invocations
 
 from golden_files import check_golden
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, InvocationVerdict, Repetition
+from meshkit_chaos.report.data import run_durations
 from meshkit_chaos.report.junit import junit_xml
-from meshkit_chaos.report.report_data import run_durations
+from meshkit_chaos.verdict.model import Finding, InvocationVerdict, Repetition
 from thoroughness import examples
 
 

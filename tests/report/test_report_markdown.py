@@ -15,13 +15,13 @@ from msgspec import structs
 from report_strategies import HOSTILE, invocations, text
 
 from golden_files import check_golden
-from meshkit_chaos.judge.stay_within_threshold_objectives import TOLERATED
-from meshkit_chaos.judge.tcp_probe_false_passes import UNEVALUATED_HINT
-from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict
-from meshkit_chaos.notify.message_truncation import sanitise_text
-from meshkit_chaos.report.markdown_summary import MIN_BUDGET, render_summary
-from meshkit_chaos.report.text_escaping import escape_markdown, escape_unprintable, markdown_code
-from meshkit_chaos.yaml_loading.problem_formatting import sanitise_for_terminal
+from meshkit_chaos.base.escaping import escape_markdown, escape_unprintable, markdown_code
+from meshkit_chaos.notify.messages.truncation import sanitise_text
+from meshkit_chaos.report.markdown import MIN_BUDGET, render_summary
+from meshkit_chaos.scenario.yaml.problem_formatting import sanitise_for_terminal
+from meshkit_chaos.verdict.model import InvocationVerdict
+from meshkit_chaos.verdict.objectives.blind_spots import UNEVALUATED_HINT
+from meshkit_chaos.verdict.objectives.stay import TOLERATED
 from thoroughness import examples
 
 MARKDOWN_PARSER = MarkdownIt("commonmark").enable(["table"])

@@ -12,8 +12,8 @@ import report_builder as build
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.report.chart_axes import TimeAxis, fit_value_axis, nice_step, nice_ticks
-from meshkit_chaos.report.indicator_plot import (
+from meshkit_chaos.report.charts.axes import TimeAxis, fit_value_axis, nice_step, nice_ticks
+from meshkit_chaos.report.charts.indicator import (
     MAX_COLUMNS,
     PlotMark,
     describe_plot,
@@ -23,10 +23,10 @@ from meshkit_chaos.report.indicator_plot import (
     simplify_periods,
     split_step_segments,
 )
-from meshkit_chaos.report.report_data import Plot
-from meshkit_chaos.report.timeline_svg_charts import draw_interval_bar, draw_timeline
-from meshkit_chaos.run_journal.completed_run_data import fault_windows, phase_spans
+from meshkit_chaos.report.charts.timeline import draw_interval_bar, draw_timeline
+from meshkit_chaos.report.data import Plot
 from meshkit_chaos.slo import Band
+from meshkit_chaos.verdict.journal.record import fault_windows, phase_spans
 from thoroughness import examples
 
 AXIS = TimeAxis(start=0, end=10 * 10**9, zero=2 * 10**9)

@@ -7,15 +7,15 @@ import xml.etree.ElementTree as ET
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.campaign.scenario_test_runner import ScenarioTestResult, UntestedObjective
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
-from meshkit_chaos.report.scenario_test_output_formats import (
+from meshkit_chaos.run.scenario_tests.output import (
     ScenarioTestReport,
     format_test_results,
     results_to_json,
     results_to_junit,
 )
-from meshkit_chaos.scenario.scenario_test_model import ExpectedResult, ScenarioTest, World
+from meshkit_chaos.run.scenario_tests.runner import ScenarioTestResult, UntestedObjective
+from meshkit_chaos.scenario.testing.model import ExpectedResult, ScenarioTest, World
+from meshkit_chaos.verdict.model import Verdict
 
 VERDICT = Verdict(run="r", scenario="s", title="t", verdict="pass", outcome="completed", environment="clean", findings=())
 

@@ -11,9 +11,9 @@ from hypothesis import given, settings
 from report_strategies import invocations
 
 from golden_files import check_golden
-from meshkit_chaos.json_codec import decode
-from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict
 from meshkit_chaos.report.verdict_json import encode_verdict, verdict_schema, verdict_schema_json
+from meshkit_chaos.slo.json_codec import decode
+from meshkit_chaos.verdict.model import InvocationVerdict, Verdict
 from thoroughness import examples
 
 REFERENCE = Path(__file__).parents[2] / "docs" / "reference"

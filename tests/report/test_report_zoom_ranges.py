@@ -5,10 +5,10 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.report.chart_axes import TimeAxis
-from meshkit_chaos.report.indicator_plot import PlotMark
-from meshkit_chaos.report.run_charts import find_zoom_ranges
-from meshkit_chaos.run_journal.completed_run_data import FaultWindow
+from meshkit_chaos.report.charts.axes import TimeAxis
+from meshkit_chaos.report.charts.indicator import PlotMark
+from meshkit_chaos.report.charts.run import find_zoom_ranges
+from meshkit_chaos.verdict.journal.record import FaultWindow
 
 SECOND = 10**9
 AXIS = TimeAxis(start=0, end=100 * SECOND, zero=20 * SECOND)

@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 
 from meshkit_chaos.faults import CATALOGUE, Aim, MemberState
 from meshkit_chaos.plan import AdjustNode, InjectNode, Plan, candidates_of, choose_targets, requested_target_count
-from meshkit_chaos.run import state_machine_messages as do
-from meshkit_chaos.run.state_machine import State, step
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run.engine import messages as do
+from meshkit_chaos.run.engine.state_machine import State, step
+from meshkit_chaos.verdict.journal import events as ev
 
 LEADER = frozenset({"node-1"})
 Choose = Callable[[int], int]

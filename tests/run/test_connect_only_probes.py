@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from virtual_runs import INDICATORS, parse_test_environment, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.scenario.loading import load_scenarios
 
 TCP = 'tcp: {address: "${member.host}:${member.port.client}"}'
 PROBES = f"""{INDICATORS}\

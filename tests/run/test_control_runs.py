@@ -11,13 +11,13 @@ import pytest
 from msgspec import structs
 from virtual_runs import Staged, invoke, plan_of, scenario_file_text, scenario_text
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.cli.app import run
-from meshkit_chaos.history.evidence_archives import collect_evidence
-from meshkit_chaos.history.result_to_stored_values import to_history_values
-from meshkit_chaos.judge.invocation_verdict import build_invocation_verdict
-from meshkit_chaos.judge.verdict_and_finding_types import exit_code
+from meshkit_chaos.history.files.bundles import collect_evidence
+from meshkit_chaos.history.importing.values import to_history_values
 from meshkit_chaos.plan import InjectNode, without_faults
+from meshkit_chaos.verdict.model import exit_code
+from meshkit_chaos.verdict.repeats.invocation import build_invocation_verdict
+from meshkit_chaos.verdict.results import read_results
 
 REPEATS = "repeats: {up_to: 5, fail_at: 3}"
 ROUTES = """version: 1

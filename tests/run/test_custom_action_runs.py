@@ -15,11 +15,11 @@ from virtual_runs import (
     scenario_text,
 )
 
-from meshkit_chaos.environments.static_feasibility import find_static_rejections
+from meshkit_chaos.environments.feasibility import find_static_rejections
 from meshkit_chaos.faults import Impose, Lift
-from meshkit_chaos.report.event_descriptions import describe_event
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.report.events import describe_event
+from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.verdict.journal import events as ev
 
 LEVERS = """
 named_levers:

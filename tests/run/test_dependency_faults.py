@@ -18,10 +18,10 @@ from virtual_runs import (
     scenario_text,
 )
 
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.faults import CATALOGUE, Start
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.verdict.journal import events as ev
 
 MESH = f"{ENVIRONMENT}dependencies: [{{name: store, ports: [client]}}, {{name: bus}}]\n"
 STAYS = "[{stay: one-leader, during: hold}]"

@@ -2,10 +2,10 @@
 
 import pytest
 
-from meshkit_chaos.errors import ExitedAtStartUp, FailedStart
+from meshkit_chaos.base.errors import ExitedAtStartUp, FailedStart
 from meshkit_chaos.faults import CATALOGUE, Aim
-from meshkit_chaos.faults.effect_evidence import InjectionProof
-from meshkit_chaos.run.failed_start_detection import FailedStarts
+from meshkit_chaos.faults.evidence import InjectionProof
+from meshkit_chaos.run.engine.restarts import FailedStarts
 
 
 @pytest.mark.parametrize(

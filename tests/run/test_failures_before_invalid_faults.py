@@ -5,7 +5,7 @@ import pytest
 import virtual_runs
 from virtual_runs import Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 INDICATORS = virtual_runs.INDICATORS + '  at-most-one: {promql: sum(etcd_server_is_leader), good: "<= 1"}\n'
 FIRST = "{fault: pause, id: first, target: {names: [node-3]}, hold: 1s}"

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from virtual_runs import ENVIRONMENT, INDICATORS, SCENARIO, SECOND, FinishedRun, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.judge.verdict_and_finding_types import Measurement
+from meshkit_chaos.verdict.model import Measurement
 
 PROBED = """
   writes:

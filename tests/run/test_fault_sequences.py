@@ -11,8 +11,8 @@ from virtual_runs import ENVIRONMENT, INDICATORS, SECOND, FinishedRun, Staged, r
 
 from meshkit_chaos.environments.fingerprints import diff_fingerprints
 from meshkit_chaos.faults import LinkPolicy, MemberState, Shape
-from meshkit_chaos.report.event_descriptions import describe_targets
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.report.events import describe_targets
+from meshkit_chaos.verdict.journal import events as ev
 
 OPTIONAL = "[{converge: one-leader, within: 5s, disturbance: optional}]"
 FIVE = ENVIRONMENT.replace("count: 3", "count: 5")

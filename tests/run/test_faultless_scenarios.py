@@ -10,10 +10,10 @@ import httpx2
 import pytest
 from virtual_runs import Staged, invoke, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.campaign.result_loader import read_results
 from meshkit_chaos.report.console import format_verdict_table
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.results import read_results
 
 STAYS = "[{stay: one-leader, during: hold}]"
 QUIET = "[{wait: 20s}]"

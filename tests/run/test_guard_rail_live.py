@@ -9,9 +9,9 @@ from listening_lab import HEAD, INDICATORS, LISTENERS, OBJECTIVES
 from virtual_runs import scenario_text
 
 from meshkit_chaos.cli import app
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record
 
 PROMISED_NS = 250 * 10**6
 SLACK = 3

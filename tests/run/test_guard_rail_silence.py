@@ -8,7 +8,7 @@ import httpx2
 import pytest
 from virtual_runs import FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 GUARD = "guard_rails: [{indicator: one-leader, bad_for: 3s}]"
 STEPS = "[{fault: kill, id: it, target: {role: leader}, hold: 14s}]"

@@ -9,11 +9,11 @@ import pytest
 from in_process_cli import command, write_scenario_files
 from virtual_runs import SECOND, Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.json_codec import encode
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
 from meshkit_chaos.plan import seed_of_night
-from meshkit_chaos.report.shared_labels_and_formats import format_repro_command
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.report.labels import format_repro_command
+from meshkit_chaos.slo.json_codec import encode
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.model import Verdict
 
 SPREAD = scenario_file_text(scenario_text(more="spread: 10s"))
 _ROUND = SECOND // 5

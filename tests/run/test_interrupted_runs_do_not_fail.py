@@ -8,9 +8,9 @@ import pytest
 import virtual_runs
 from virtual_runs import Staged, on_nth_event, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.reader import read_record
 
 INDICATORS = virtual_runs.INDICATORS + '  at-most-one: {promql: sum(etcd_server_is_leader), good: "<= 1"}\n'
 KILL = "[{fault: kill, target: {role: leader}, hold: 1s}]"

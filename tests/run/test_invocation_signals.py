@@ -9,7 +9,7 @@ import pytest
 from virtual_runs import Staged, invoke, on_nth_event, scenario_file_text, scenario_text
 
 from meshkit_chaos.run.signals import latch_signals
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 TWO = scenario_file_text(scenario_text(), scenario_text().replace("leader-killed", "again"))
 

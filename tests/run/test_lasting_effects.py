@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from virtual_runs import Staged, run_virtual
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 
 @pytest.mark.parametrize("deployed", [False, True])

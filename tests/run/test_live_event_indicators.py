@@ -9,8 +9,8 @@ import httpx2
 import pytest
 from virtual_runs import INDICATORS, SCENARIO, FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
 
 COUNTED = f"{INDICATORS.rstrip()}\n  errors: {{promql: mesh_errors_total, kind: event}}\n"
 KILL = "{fault: kill, id: it, target: {role: leader}, hold: 2s"

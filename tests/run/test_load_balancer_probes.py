@@ -7,8 +7,8 @@ import pytest
 from msgspec import structs
 from virtual_runs import INDICATORS, Staged, parse_test_environment, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.scenario.environment_file_model import NetworkSettings
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.scenario.environment.model import NetworkSettings
+from meshkit_chaos.scenario.loading import load_scenarios
 
 
 def aggregation_of(probe, environment=None):

@@ -12,12 +12,12 @@ import pytest
 from virtual_runs import FinishedRun, Staged, invoke, on_nth_event, run_virtual, scenario_file_text, scenario_text
 
 from fake_machine import IDLE, FakeMachine, Load
-from meshkit_chaos.campaign.scenario_loop import may_be_retried
-from meshkit_chaos.judge.machine_load import MACHINE_RESOURCES_ID
-from meshkit_chaos.report.report_data import build_run_report
-from meshkit_chaos.report.run_charts import build_time_axis, draw_run_charts, machine_plots
-from meshkit_chaos.report.shared_labels_and_formats import find_run_hint
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.report.charts.run import build_time_axis, draw_run_charts, machine_plots
+from meshkit_chaos.report.data import build_run_report
+from meshkit_chaos.report.labels import find_run_hint
+from meshkit_chaos.run.campaign import may_be_retried
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.validity.machine_load import MACHINE_RESOURCES_ID
 
 BY_OTHERS = Load(others=0.9, members=0.1, held_up=1.0)
 BY_HOST = Load(stolen=0.5, others=0.1)

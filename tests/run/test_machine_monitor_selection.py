@@ -6,9 +6,9 @@ import pytest
 from msgspec import structs
 from virtual_runs import parse_test_environment
 
-from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.base.clock import ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.execution.environment_per_run import MACHINE_VARIABLE, build_machine_monitor
+from meshkit_chaos.run.targets.per_run import MACHINE_VARIABLE, build_machine_monitor
 
 
 @pytest.mark.parametrize(

@@ -17,11 +17,11 @@ from unreliable_actions_mesh import (
 )
 from virtual_runs import plan_of, scenario_file_text, scenario_text
 
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, Pause
-from meshkit_chaos.run.member_state_restoration import MemberRestorer
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
+from meshkit_chaos.run.rollback.members import MemberRestorer
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
 
 KILL = scenario_file_text(scenario_text(steps="[{fault: kill, id: hit, target: {names: [node-2]}, hold: 3s}]"))
 PAUSE = KILL.replace("kill, id", "pause, id")

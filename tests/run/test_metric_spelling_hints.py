@@ -8,7 +8,7 @@ import httpx2
 import pytest
 from virtual_runs import SCENARIO, Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 HEALTH = '  health: {probe: {http: {url: "http://${member.host}:${member.port.client}/health"}, every: 200ms}}\n'
 WAITED = SCENARIO.replace("{for: 1s, indicators: [one-leader]}", "{for: 1s, within: 3s, indicators: [one-leader, health]}")

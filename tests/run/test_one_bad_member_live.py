@@ -8,8 +8,8 @@ import httpx2
 import pytest
 from virtual_runs import INDICATORS, FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.judge.indicator_series import series_of
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.series import series_of
 
 LINE = b"etcd_server_has_leader"
 TEXT = (

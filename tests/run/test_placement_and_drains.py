@@ -11,15 +11,15 @@ from virtual_runs import Staged, parse_test_environment, parse_test_scenarios, r
 
 from meshkit_chaos.environments.kinds.simulated.driver import SimulatedDriver
 from meshkit_chaos.faults import Impose, Kill, Lift, Reading, Start
-from meshkit_chaos.faults.member_impairment_types import Figure
-from meshkit_chaos.gate.fault_coverage import can_repeat_faults
-from meshkit_chaos.json_codec import to_plain_data
+from meshkit_chaos.faults.conditions import Figure
+from meshkit_chaos.gate.policy.fault_coverage import can_repeat_faults
 from meshkit_chaos.plan import Placement
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import fault_windows
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.model import Target
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
+from meshkit_chaos.slo.json_codec import to_plain_data
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import fault_windows
 
 PLACES = {"node-1": ("a", "z1", "db"), "node-2": ("b", "z2", "db"), "node-3": ("c", "z2", "proxy")}
 

@@ -6,7 +6,7 @@ import httpx2
 import pytest
 from virtual_runs import INDICATORS, Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 SERVED = "  served: {probe: {http: {url: 'http://${member.host}:${member.port.client}/buy'}}}\n"
 HEAD = "id: follower-killed\ntitle: A follower is killed\nsteady_state: {for: 1s, indicators: [served]}"

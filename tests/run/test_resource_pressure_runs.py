@@ -12,10 +12,10 @@ from virtual_runs import Staged, run_virtual, scenario_file_text, scenario_text
 from fake_machine import FakeMachine, Load
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour
 from meshkit_chaos.faults import LeverName
-from meshkit_chaos.faults.member_impairment_types import NOT_MEASURED
-from meshkit_chaos.judge.machine_load import find_shortages
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.faults.conditions import NOT_MEASURED
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.validity.machine_load import find_shortages
 
 WRITES = """
 version: 1

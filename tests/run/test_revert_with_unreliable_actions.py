@@ -9,7 +9,7 @@ from unreliable_actions_mesh import FAILS, LIES, REFUSED, WORKS, ActionBehaviour
 from virtual_runs import scenario_file_text, scenario_text
 
 from meshkit_chaos.faults import Kill, LeverName, Start
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 PAUSE = "[{fault: pause, id: hit, target: {names: [node-2]}, hold: 5s}]"
 KILL = PAUSE.replace("pause", "kill")

@@ -7,10 +7,10 @@ import itertools
 
 import pytest
 
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.faults import Start
-from meshkit_chaos.run.fault_rollback_verification import run_undo_calls
-from meshkit_chaos.run.watchdog_rollback import RETRY_DURATION, RetryStatus, retry_until_done
+from meshkit_chaos.run.rollback.unattended import RETRY_DURATION, RetryStatus, retry_until_done
+from meshkit_chaos.run.rollback.undo import run_undo_calls
 from meshkit_chaos.slo import Duration
 
 SECOND = 10**9

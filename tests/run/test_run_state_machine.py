@@ -11,9 +11,9 @@ from virtual_runs import SECOND, plan_of, scenario_file_text, scenario_text
 
 from meshkit_chaos.faults import SWITCH, MemberState
 from meshkit_chaos.plan import InjectNode, Plan
-from meshkit_chaos.run import state_machine_messages as do
-from meshkit_chaos.run.state_machine import State, step
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.run.engine import messages as do
+from meshkit_chaos.run.engine.state_machine import State, step
+from meshkit_chaos.verdict.journal import events as ev
 from thoroughness import examples
 
 BEFORE = ev.FingerprintTaken(when="before", members={"node-1": MemberState(up=True, paused=False)})

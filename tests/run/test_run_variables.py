@@ -11,9 +11,9 @@ from pathlib import Path
 from in_process_cli import command, write_scenario_files
 from virtual_runs import ENVIRONMENT
 
-from meshkit_chaos.environments.template_substitution import with_variables
-from meshkit_chaos.run_journal.stored_run_reader import read_record
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
+from meshkit_chaos.environments.templates import with_variables
+from meshkit_chaos.scenario.loading import load_environment
+from meshkit_chaos.verdict.journal.reader import read_record
 
 WITH_VARIABLES = ENVIRONMENT + 'vars: {lease: "8", heartbeat: "1"}\n'
 

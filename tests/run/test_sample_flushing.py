@@ -7,10 +7,10 @@ import threading
 from collections.abc import Callable
 from types import SimpleNamespace
 
-from meshkit_chaos.run.sample_collection import SampleCollector, SampleSink
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder
-from meshkit_chaos.run_journal.sample_rows import Round
+from meshkit_chaos.run.engine.sampling import SampleCollector, SampleSink
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.sample_store import Recorder
+from meshkit_chaos.verdict.journal.samples import Round
 
 ROUNDS = 50
 

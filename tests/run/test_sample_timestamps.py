@@ -9,8 +9,8 @@ import httpx2
 import pytest
 from virtual_runs import INDICATORS, FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.environments.virtual_time import VirtualClock
-from meshkit_chaos.judge.indicator_series import series_of
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock
+from meshkit_chaos.verdict.series import series_of
 
 Age = Callable[[float], float]
 """The age of the stamped sample, from the time since the run began; both in seconds."""

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from virtual_runs import INDICATORS, SECOND, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import httpx2
 import pytest
 from virtual_runs import FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 TWICE = "[{repeat: 2, steps: [{fault: kill, id: crash, target: {role: leader}, hold: 7s}, {wait: 3s}]}]"
 TWO = """[{fault: kill, id: first, target: {role: leader}, hold: 4s}, {wait: 3s},

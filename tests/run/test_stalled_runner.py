@@ -9,7 +9,7 @@ import httpx2
 import pytest
 from virtual_runs import INDICATORS, SCENARIO, Staged, on_nth_event, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 
 @pytest.mark.parametrize("seconds", [4.95, 6, 30])

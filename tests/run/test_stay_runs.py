@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from virtual_runs import ENVIRONMENT, INDICATORS, FinishedRun, Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 HELD = "[{fault: kill, target: {role: leader}, hold: 6s}]"
 CHANGES = f"""{INDICATORS.rstrip()}

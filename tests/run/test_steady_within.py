@@ -8,7 +8,7 @@ import httpx2
 import pytest
 from virtual_runs import SCENARIO, Staged, run_virtual, scenario_file_text, scenario_text
 
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
 
 ONCE = "{for: 1s, indicators: [one-leader]}"
 WAITED = "{for: 1s, within: 8s, indicators: [one-leader]}"

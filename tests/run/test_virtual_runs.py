@@ -22,15 +22,15 @@ from virtual_runs import (
     scenario_text,
 )
 
+from meshkit_chaos.base.errors import JournalUnwritable
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.errors import JournalUnwritable
-from meshkit_chaos.execution.environment_per_run import build_sampler
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.run.state_machine_event_loop import Engine
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.append_only_file_io import Journal, read_journal
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
+from meshkit_chaos.run.engine.event_loop import Engine
+from meshkit_chaos.run.targets.per_run import build_sampler
+from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.files import Journal, read_journal
 
 
 def test_a_killed_leader_is_replaced(tmp_path: Path) -> None:

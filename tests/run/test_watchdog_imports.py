@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 _IMPORT_CHECK_PROGRAM = (
-    "import sys, meshkit_chaos.run.watchdog_main; print({'pydantic', 'yaml', 'jinja2', 'httpx2'} & sys.modules.keys())"
+    "import sys, meshkit_chaos.run.rollback.watchdog; print({'pydantic', 'yaml', 'jinja2', 'httpx2'} & sys.modules.keys())"
 )
 
 

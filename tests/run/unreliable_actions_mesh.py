@@ -14,16 +14,16 @@ from typing import Literal
 from msgspec import structs
 from virtual_runs import RUN, FinishedRun, Staged, plan_of
 
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.execution.environment_per_run import build_sampler
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.faults import Kill, LeverCall, LeverName, MemberState, Start, lever_name
-from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.run.engine.single_run import RunSetup, run_once
+from meshkit_chaos.run.targets.per_run import build_sampler
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal.reader import read_record
 
 REFUSED = "connection refused"
 ATTACHED_LAG = Duration.parse("30s")

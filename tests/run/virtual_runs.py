@@ -17,27 +17,27 @@ from types import SimpleNamespace
 
 import httpx2
 
-from meshkit_chaos.campaign.scenario_loop import Campaign, Provenance, run_campaign
-from meshkit_chaos.cli.run import print_verdict
-from meshkit_chaos.clock import Clock, ManualClock
+from meshkit_chaos.base.clock import Clock, ManualClock
+from meshkit_chaos.cli.running.run import print_verdict
 from meshkit_chaos.environments.kinds.simulated.environment import Misbehaviour, SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
-from meshkit_chaos.execution.environment_per_run import ScheduledRun, build_sampler
-from meshkit_chaos.execution.report_file_writer import report_results
-from meshkit_chaos.execution.run_request import BuildUnderTest, RunRequest, TargetOptions, Timing
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
+from meshkit_chaos.environments.sampling.machine_load import MachineSource
 from meshkit_chaos.faults import LeverName
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
-from meshkit_chaos.metric_collection.machine_load import MachineSource
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.sample_collection import FLUSH_IN_VIRTUAL_TIME_S
-from meshkit_chaos.run.single_run_orchestration import RunSetup, run_once
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.stored_run_reader import read_record
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.report.files import report_results
+from meshkit_chaos.run.campaign import Campaign, Provenance, run_campaign
+from meshkit_chaos.run.engine.sampling import FLUSH_IN_VIRTUAL_TIME_S
+from meshkit_chaos.run.engine.single_run import RunSetup, run_once
+from meshkit_chaos.run.request import BuildUnderTest, RunRequest, TargetOptions, Timing
+from meshkit_chaos.run.targets.per_run import ScheduledRun, build_sampler
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 from meshkit_chaos.scenario.model import Scenario, ScenarioFile
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.model import Verdict
 
 SECOND = 10**9
 RUN = "01JZZZZZZZZZZZZZZZZZZZZZZZ"

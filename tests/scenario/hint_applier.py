@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import yaml
 
-from meshkit_chaos.errors import Problem
+from meshkit_chaos.base.errors import Problem
 
 _WORD = re.compile(r"\$\{[^}]*\}?|[\w.-]+")
 _QUOTED = re.compile(r"""'([^']*)'|"([^"]*)"|(\$\{[^}]*\}?)|(?<= )([\w.]+)(?= |$|,)""")

@@ -8,8 +8,8 @@ import pytest
 import yaml
 from jsonschema import Draft7Validator
 
-from meshkit_chaos.scenario.json_schema_generator import editor_schema
-from meshkit_chaos.scenario.yaml_file_loaders import lint_environment, load_environment
+from meshkit_chaos.scenario.json_schema import editor_schema
+from meshkit_chaos.scenario.loading import lint_environment, load_environment
 from meshkit_chaos.slo import TcpCheck
 
 BASE = """version: 1

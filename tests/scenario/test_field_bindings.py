@@ -11,16 +11,16 @@ import pytest
 from pydantic import TypeAdapter
 
 import meshkit_chaos
-from meshkit_chaos.gate import policy_overrides_yaml_schema as gate_grammar
-from meshkit_chaos.gate.policy_data_model import Nightly
-from meshkit_chaos.gate.policy_overrides_yaml_schema import NightlyText
+from meshkit_chaos.gate.policy import schema as gate_grammar
+from meshkit_chaos.gate.policy.model import Nightly
+from meshkit_chaos.gate.policy.schema import NightlyText
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, file_format_of
 from meshkit_chaos.scenario.model import Target
-from meshkit_chaos.scenario.yaml_schema import scenario_tests
-from meshkit_chaos.scenario.yaml_schema.scenarios import TargetText
+from meshkit_chaos.scenario.schema.scenarios import TargetText
+from meshkit_chaos.scenario.testing import schema as scenario_tests
+from meshkit_chaos.scenario.yaml.bindings import FieldBinding, build_value, field_default, to_yaml_value
+from meshkit_chaos.scenario.yaml.strict_model import StrictModel
 from meshkit_chaos.slo import Duration, Ratio
-from meshkit_chaos.yaml_loading.key_to_field_bindings import FieldBinding, build_value, field_default, to_yaml_value
-from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 GRAMMARS = (gate_grammar, scenario_tests, *map(file_format_of, KINDS))  # these import all the others
 

@@ -12,9 +12,9 @@ import pytest
 from hint_applier import apply_hint
 from test_scenario_sample_files import load, load_lab_environment
 
-from meshkit_chaos.errors import Problem
-from meshkit_chaos.gate.policy_loader import load_overrides, load_policy
-from meshkit_chaos.notify.routes_loader import load_routing
+from meshkit_chaos.base.errors import Problem
+from meshkit_chaos.gate.policy.loader import load_overrides, load_policy
+from meshkit_chaos.notify.routes.loader import load_routing
 from meshkit_chaos.scenario.lint.similar_names import ScenarioLabels
 
 TESTS: Final = Path(__file__).parents[1]

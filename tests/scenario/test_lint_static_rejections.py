@@ -7,13 +7,13 @@ import re
 
 import pytest
 
-from meshkit_chaos.environments import static_feasibility as of_runs
-from meshkit_chaos.environments.static_feasibility import find_static_rejections
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments import feasibility as of_runs
+from meshkit_chaos.environments.feasibility import find_static_rejections
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.plan import feasibility as of_plans
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 
 PROCESSES = """
 kind: process

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.scenario.owner_and_tag_matching import (
+from meshkit_chaos.scenario.owners import (
     are_similar_names,
     first_spellings,
     have_common_name,

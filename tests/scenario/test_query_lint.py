@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from meshkit_chaos.errors import Problem
-from meshkit_chaos.promql import make_labels
-from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.base.errors import Problem
+from meshkit_chaos.scenario.lint.exported_series import ExportedSeries
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.slo.promql import make_labels
 
 ENVIRONMENT = """version: 1
 name: lab

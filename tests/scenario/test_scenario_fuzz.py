@@ -9,9 +9,9 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from meshkit_chaos.scenario.scenario_test_loader import load_tests
-from meshkit_chaos.scenario.yaml_file_loaders import LoadResult, load_environment, load_scenarios
-from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems
+from meshkit_chaos.scenario.loading import LoadResult, load_environment, load_scenarios
+from meshkit_chaos.scenario.testing.loading import load_tests
+from meshkit_chaos.scenario.yaml.problem_formatting import github_annotations, render_problems
 from thoroughness import examples
 
 HERE = Path(__file__).parent

@@ -9,7 +9,7 @@ import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.yaml_loading.yaml_insertion import append_under_key, has_spaced_items, keys_at, quote_if_needed
+from meshkit_chaos.scenario.yaml.insertion import append_under_key, has_spaced_items, keys_at, quote_if_needed
 
 DEMO = (Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo" / "chaos-scenarios.yaml").read_text("utf-8")
 BLOCK = "- id: new\n  title: x\n"

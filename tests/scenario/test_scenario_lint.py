@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-from meshkit_chaos.errors import Problem
+from meshkit_chaos.base.errors import Problem
 from meshkit_chaos.faults import CATALOGUE, Fault, Parameter
+from meshkit_chaos.scenario.builders.fault_parameters import validate_fault_parameters
+from meshkit_chaos.scenario.loading import LoadResult, load_environment, load_scenarios
 from meshkit_chaos.scenario.model import FaultStep, ScenarioFile
-from meshkit_chaos.scenario.yaml_file_loaders import LoadResult, load_environment, load_scenarios
-from meshkit_chaos.scenario.yaml_to_model.fault_parameters import validate_fault_parameters
+from meshkit_chaos.scenario.yaml import problems as problem_collector
+from meshkit_chaos.scenario.yaml.parser import parse_yaml
+from meshkit_chaos.scenario.yaml.problems import Location, ProblemCollector
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.yaml_loading import problem_collector
-from meshkit_chaos.yaml_loading.problem_collector import Location, ProblemCollector
-from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
 
 DEMO = Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo"
 LAB = load_environment((DEMO / "etcd-lab.yaml").read_bytes(), path="etcd-lab.yaml").value

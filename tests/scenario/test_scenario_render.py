@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.errors import Problem
-from meshkit_chaos.yaml_loading.problem_formatting import github_annotations, render_problems
+from meshkit_chaos.base.errors import Problem
+from meshkit_chaos.scenario.yaml.problem_formatting import github_annotations, render_problems
 
 TEXTS = st.text(max_size=40)
 PROBLEMS = st.builds(

@@ -8,9 +8,9 @@ import pytest
 from msgspec import structs
 
 from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.scenario.loading import load_scenarios
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml, used_indicators
-from meshkit_chaos.scenario.yaml_file_loaders import load_scenarios
 
 ROOT = Path(__file__).parents[2]
 FILES = sorted(

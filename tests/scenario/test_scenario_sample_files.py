@@ -9,15 +9,15 @@ import msgspec
 import pytest
 
 from golden_files import check_golden
-from meshkit_chaos.environments.static_feasibility import find_static_rejections
-from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.metric_collection.exposition_parser import MetricFilter, parse_page
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.lint.unknown_metrics_and_labels import ExportedSeries
-from meshkit_chaos.scenario.scenario_test_loader import load_tests
-from meshkit_chaos.scenario.yaml_file_loaders import LoadResult, load_environment, load_scenarios
-from meshkit_chaos.yaml_loading.lint_rule_catalogue import RULES
-from meshkit_chaos.yaml_loading.problem_formatting import render_problems
+from meshkit_chaos.environments.feasibility import find_static_rejections
+from meshkit_chaos.environments.sampling.scrape.parser import MetricFilter, parse_page
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.lint.exported_series import ExportedSeries
+from meshkit_chaos.scenario.loading import LoadResult, load_environment, load_scenarios
+from meshkit_chaos.scenario.testing.loading import load_tests
+from meshkit_chaos.scenario.yaml.problem_formatting import render_problems
+from meshkit_chaos.scenario.yaml.rules import RULES
+from meshkit_chaos.slo.json_codec import decode, encode
 
 HERE = Path(__file__).parent
 DEMO = HERE.parents[1] / "src" / "meshkit_chaos" / "demo"

@@ -9,12 +9,12 @@ from typing import Any, get_args
 import pytest
 from jsonschema import Draft7Validator
 
-from meshkit_chaos.scenario.json_schema_generator import DocumentKind, json_schema
-from meshkit_chaos.scenario.reference_docs_generator import grammar_reference, rules_reference
-from meshkit_chaos.scenario.scenario_test_loader import load_tests
-from meshkit_chaos.scenario.yaml_file_loaders import LoadResult, load_environment, load_scenarios
-from meshkit_chaos.yaml_loading.lint_rule_catalogue import RULES
-from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
+from meshkit_chaos.scenario.json_schema import DocumentKind, json_schema
+from meshkit_chaos.scenario.loading import LoadResult, load_environment, load_scenarios
+from meshkit_chaos.scenario.reference import grammar_reference, rules_reference
+from meshkit_chaos.scenario.testing.loading import load_tests
+from meshkit_chaos.scenario.yaml.parser import parse_yaml
+from meshkit_chaos.scenario.yaml.rules import RULES
 
 HERE = Path(__file__).parent
 ROOT = HERE.parents[1]

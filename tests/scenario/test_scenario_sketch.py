@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from meshkit_chaos.scenario.new_scenario_text import (
+from meshkit_chaos.scenario.sketch import (
     ObjectiveSketch,
     ScenarioSketch,
     parse_objective,

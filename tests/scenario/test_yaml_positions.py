@@ -16,8 +16,8 @@ from hostile_texts import FEW_VALUES, REFUSED_EARLY
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.yaml_loading import strict_node_parser
-from meshkit_chaos.yaml_loading.strict_node_parser import YamlNode, parse_yaml
+from meshkit_chaos.scenario.yaml import parser
+from meshkit_chaos.scenario.yaml.parser import YamlNode, parse_yaml
 
 
 def data_of(text: str) -> Any:
@@ -108,7 +108,7 @@ class CountingLoader:
     def __init__(self, text: str) -> None:
         self.events = 0
         self._stream = StringIO(text)
-        self._loader = strict_node_parser.Loader(self._stream)
+        self._loader = parser.Loader(self._stream)
 
     def get_event(self) -> Any:
         self.events += 1
@@ -121,8 +121,8 @@ class CountingLoader:
 
 def measure_parsing(text: str) -> tuple[CountingLoader, int, list[tuple[int, int]]]:
     """Parse ``text`` and return the loader, the number of nodes built, and the positions of the problems."""
-    loader, composer = CountingLoader(text), strict_node_parser.TreeBuilder(path="x.yaml")
-    with contextlib.suppress(yaml.YAMLError, strict_node_parser._ParseAbortedError):
+    loader, composer = CountingLoader(text), parser.TreeBuilder(path="x.yaml")
+    with contextlib.suppress(yaml.YAMLError, parser._ParseAbortedError):
         composer.build_tree(loader)
     return loader, composer.node_count, [(problem.line, problem.column) for problem in composer.problems]
 
@@ -130,7 +130,7 @@ def measure_parsing(text: str) -> tuple[CountingLoader, int, list[tuple[int, int
 @pytest.mark.parametrize("name", REFUSED_EARLY)
 def test_input_after_a_rejection_is_not_processed(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Doubling a hostile input costs no extra event, node or character, and it is rejected at the same position."""
-    monkeypatch.setattr(strict_node_parser, "MAX_NODES", 5_000)  # the same limit, reached sooner
+    monkeypatch.setattr(parser, "MAX_NODES", 5_000)  # the same limit, reached sooner
     text = REFUSED_EARLY[name].text
     small = 300 if name == "block mappings" else 20_000
     once, nodes, places = measure_parsing(text(small))
@@ -150,7 +150,7 @@ def test_a_long_value_is_one_value(name: str) -> None:
 
 def test_a_document_that_is_too_large_is_not_parsed(monkeypatch: pytest.MonkeyPatch) -> None:
     """The size is checked before parsing, and the reported position is where the limit is exceeded."""
-    monkeypatch.setattr(strict_node_parser, "Loader", None)  # any attempt to parse would fail
+    monkeypatch.setattr(parser, "Loader", None)  # any attempt to parse would fail
     (problem,) = parse_yaml(b"a: b\n" * 400_001, path="x.yaml").problems
     assert (problem.rule, problem.line, problem.column) == ("MC004", 400_001, 1)
 
@@ -158,7 +158,7 @@ def test_a_document_that_is_too_large_is_not_parsed(monkeypatch: pytest.MonkeyPa
 MEMORY_PROGRAM = """
 import json
 from hostile_texts import FEW_VALUES, REFUSED_EARLY, TOO_LARGE
-from meshkit_chaos.yaml_loading.strict_node_parser import parse_yaml
+from meshkit_chaos.scenario.yaml.parser import parse_yaml
 for name, hostile in {**REFUSED_EARLY, **FEW_VALUES, "too large": TOO_LARGE}.items():
     problems = parse_yaml(hostile.text(hostile.usual).encode(), path="x.yaml").problems
     places = [[problem.line, problem.column] for problem in problems]
@@ -229,10 +229,10 @@ def test_any_bytes_give_a_value_or_a_positioned_problem(data: bytes) -> None:
 def test_the_parser_written_in_python_reads_the_same(text: str) -> None:
     """The pure Python parser, used when the C parser is missing, gives the same values."""
     fast = parse_yaml(text.encode(), path="x")
-    slow = strict_node_parser.TreeBuilder(path="x")
+    slow = parser.TreeBuilder(path="x")
     try:
         root = slow.build_tree(yaml.SafeLoader(text))
-    except (yaml.YAMLError, strict_node_parser._ParseAbortedError):
+    except (yaml.YAMLError, parser._ParseAbortedError):
         return
     if fast.root is not None and root is not None and not fast.problems:
         assert root.data == fast.root.data

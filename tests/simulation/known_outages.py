@@ -15,15 +15,15 @@ from random import Random
 from typing import Literal
 
 from meshkit_chaos.faults import Kill, Start
-from meshkit_chaos.plan.graph_node_types import Capabilities, InjectNode, Plan
-from meshkit_chaos.promql.series_and_storage_types import make_labels
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.in_memory_sample_store import Recorder, Sample
-from meshkit_chaos.run_journal.sample_rows import Round, Samples
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, MemberDescription
+from meshkit_chaos.plan.nodes import Capabilities, InjectNode, Plan
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, MemberDescription
 from meshkit_chaos.scenario.model import BlastRadius, FaultStep, Rollback, Scenario, SteadyState, Target
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective, Probe, TcpCheck
+from meshkit_chaos.slo.promql.storage import make_labels
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.journal.sample_store import Recorder, Sample
+from meshkit_chaos.verdict.journal.samples import Round, Samples
 
 MS = 10**6
 T0 = 10**12

@@ -16,7 +16,7 @@ from random_run_setups import generate_world
 from run_invariants import find_violations
 from run_simulator import SimulatedRun, simulate
 
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.slo.json_codec import encode
 
 MEMORY = Path("/dev/shm")
 LONGEST_S = 300

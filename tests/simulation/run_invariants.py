@@ -14,11 +14,11 @@ from run_simulator import SimulatedRun
 from unreliable_fakes import State, apply_undo_calls
 
 from meshkit_chaos.faults import CATALOGUE, Kill, Pause, Shape, Stop
-from meshkit_chaos.json_codec import encode_pretty
-from meshkit_chaos.judge.run_evaluation import judge
 from meshkit_chaos.plan import InjectNode
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import outstanding_faults
+from meshkit_chaos.slo.json_codec import encode_pretty
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import outstanding_faults
 
 SECOND = 10**9
 

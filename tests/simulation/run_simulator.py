@@ -14,19 +14,19 @@ from pathlib import Path
 from random_run_setups import World
 from unreliable_fakes import Killed, TroubledMesh, Truth, WatchedJournal
 
-from meshkit_chaos.environments.virtual_time import VirtualClock, VirtualTimeLoop
-from meshkit_chaos.errors import JournalUnwritable
-from meshkit_chaos.execution.environment_per_run import build_sampler
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict_and_finding_types import Verdict
+from meshkit_chaos.base.errors import JournalUnwritable
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop
 from meshkit_chaos.plan import Plan, capabilities_of, make_plan
-from meshkit_chaos.run.single_run_orchestration import RunSetup, _build_started_event
-from meshkit_chaos.run.state_machine_event_loop import Engine
-from meshkit_chaos.run.watchdog_main import earliest_deadline
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.stored_run_reader import read_record
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment, load_scenarios
+from meshkit_chaos.run.engine.event_loop import Engine
+from meshkit_chaos.run.engine.single_run import RunSetup, _build_started_event
+from meshkit_chaos.run.rollback.watchdog import earliest_deadline
+from meshkit_chaos.run.targets.per_run import build_sampler
+from meshkit_chaos.scenario.loading import load_environment, load_scenarios
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.model import Verdict
 
 RUN = "01JZZZZZZZZZZZZZZZZZZZZZZZ"
 _IN_FORCE = (ev.DeployIntended, ev.FaultIntended, ev.RevertIntended, ev.RevertDone, ev.RevertFailed, ev.TeardownDone)

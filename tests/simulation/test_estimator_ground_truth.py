@@ -7,10 +7,10 @@ from collections import Counter
 import pytest
 from known_outages import KnownOutage, generate_known_outage
 
-from meshkit_chaos.judge.recovery_objectives import judge_recovery_time
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.judge.verdict_and_finding_types import Finding, Measurement
-from meshkit_chaos.run_journal.completed_run_data import fault_windows
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal.record import fault_windows
+from meshkit_chaos.verdict.model import Finding, Measurement
+from meshkit_chaos.verdict.objectives.recovery import judge_recovery_time
 from thoroughness import examples
 
 QUICK = examples(2_000)

@@ -15,8 +15,8 @@ from random_run_setups import BadLever, SpontaneousDeath, World, _environment, _
 from run_invariants import find_violations
 from run_simulator import SimulatedRun, simulate
 
-from meshkit_chaos.judge.recovery_objectives import judge_recovery_time
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.objectives.recovery import judge_recovery_time
 
 PAUSED: Mapping[str, Any] = {"fault": "pause", "id": "s1", "target": {"names": ["node-3"]}, "hold": "1s"}
 

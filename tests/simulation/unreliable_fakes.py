@@ -16,14 +16,14 @@ from typing import Any, NoReturn
 import httpx2
 from random_run_setups import BadLever, BadObservation, World
 
+from meshkit_chaos.base.errors import EnvironmentProblem, JournalUnwritable
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.environments.virtual_time import VirtualClock
-from meshkit_chaos.errors import EnvironmentProblem, JournalUnwritable
+from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock
 from meshkit_chaos.faults import Kill, LeverCall, MemberState, Resume, Start, Unshape, lever_name
-from meshkit_chaos.json_codec import encode
-from meshkit_chaos.run_journal.append_only_file_io import Journal
-from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.slo import Check, CheckResult, Duration
+from meshkit_chaos.slo.json_codec import encode
+from meshkit_chaos.verdict.journal.events import MemberUp
+from meshkit_chaos.verdict.journal.files import Journal
 
 State = dict[str, tuple[bool, bool, tuple[str, ...]]]
 """The true state of each member: whether it is up, whether it is paused, and the layers on its links."""

@@ -10,17 +10,17 @@ import pytest
 from not_a_pass_checks import check_not_a_pass
 from virtual_runs import Staged, finish_invocation, invoke
 
-from meshkit_chaos.campaign.invocation_event_log import (
+from meshkit_chaos.base.errors import JournalUnwritable
+from meshkit_chaos.verdict.invocation_log import (
     LOG,
     InvocationEnded,
     InvocationLog,
     InvocationStarted,
     read_invocation_log,
 )
-from meshkit_chaos.errors import JournalUnwritable
-from meshkit_chaos.run_journal import append_only_file_io
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal import files
+from meshkit_chaos.verdict.journal.reader import read_record
 
 EVENT_KINDS = (
     ev.DeployIntended,
@@ -51,12 +51,12 @@ class FillingDisk:
     def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
         """Patch the journal's writes to go through this disk."""
         write, append, release = (
-            append_only_file_io.Journal._write_line,
-            append_only_file_io.Journal.append,
-            append_only_file_io.Journal.release_reserve,
+            files.Journal._write_line,
+            files.Journal.append,
+            files.Journal.release_reserve,
         )
 
-        def appending(journal: append_only_file_io.Journal, event: ev.AnyEvent, *, sync: bool = False) -> ev.Entry:
+        def appending(journal: files.Journal, event: ev.AnyEvent, *, sync: bool = False) -> ev.Entry:
             self.full = self.full or isinstance(event, self.kind)
             try:
                 return append(journal, event, sync=sync)
@@ -64,20 +64,20 @@ class FillingDisk:
                 self.refused.append(event)
                 raise
 
-        def writing(journal: append_only_file_io.Journal, line: bytes, *, sync: bool) -> None:
+        def writing(journal: files.Journal, line: bytes, *, sync: bool) -> None:
             if self.full and len(line) > self.reserve:
                 raise OSError(errno.ENOSPC, "No space left on device")
             self.reserve -= len(line) if self.full else 0
             write(journal, line, sync=sync)
 
-        def releasing(journal: append_only_file_io.Journal) -> None:
+        def releasing(journal: files.Journal) -> None:
             self.reserve += self._kept
             self._kept = 0
             release(journal)
 
-        monkeypatch.setattr(append_only_file_io.Journal, "append", appending)
-        monkeypatch.setattr(append_only_file_io.Journal, "_write_line", writing)
-        monkeypatch.setattr(append_only_file_io.Journal, "release_reserve", releasing)
+        monkeypatch.setattr(files.Journal, "append", appending)
+        monkeypatch.setattr(files.Journal, "_write_line", writing)
+        monkeypatch.setattr(files.Journal, "release_reserve", releasing)
 
 
 @pytest.mark.parametrize("kind", EVENT_KINDS, ids=lambda kind: kind.__name__)
@@ -137,7 +137,7 @@ def test_trap_27_invocation_log_takes_no_half_lines(tmp_path: Path, monkeypatch:
             raise OSError(errno.ENOSPC, "No space left on device")
         return write(descriptor, data[: space_left.pop()])
 
-    write = append_only_file_io.os.write
+    write = files.os.write
     monkeypatch.setattr("os.write", nearly_full)
     with pytest.raises(JournalUnwritable) as raised:
         log.append(InvocationEnded(reason="done"))

@@ -20,11 +20,11 @@ import pytest
 from attached_mesh import Mesh, wait_for
 
 from meshkit_chaos.cli import app
-from meshkit_chaos.environments.process_lookup_by_marker import find_marked
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.environments.commands.processes import find_marked
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record
 
 TOKEN = 'k3y/of+the "mesh"&<more>'
 MEMBER = """

@@ -31,10 +31,10 @@ from virtual_runs import (
 )
 
 from meshkit_chaos.faults import Kill, LeverName, Start
-from meshkit_chaos.judge.run_evaluation import judge
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.run_journal.completed_run_data import Record
-from meshkit_chaos.run_journal.stored_run_reader import read_record
+from meshkit_chaos.verdict.evaluation import judge
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.reader import read_record
+from meshkit_chaos.verdict.journal.record import Record
 
 FAULT_EVENTS = (ev.FaultIntended, ev.FaultInjected, ev.RevertIntended, ev.RollbackStarted)
 METRICS = "/metrics"

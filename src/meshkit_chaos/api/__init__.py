@@ -13,7 +13,7 @@ from meshkit_chaos.api.results import (
     ScenarioInfo,
     ScenarioResult,
 )
-from meshkit_chaos.errors import (
+from meshkit_chaos.base.errors import (
     CannotRun,
     ChaosError,
     DocumentError,

@@ -10,12 +10,18 @@ from pathlib import Path
 from types import UnionType
 
 from meshkit_chaos.api.results import Environment, GateDecision, Result, ScenarioInfo, to_gate_decision, to_result
-from meshkit_chaos.api.worker_process_connection import Worker
-from meshkit_chaos.api.worker_process_tasks import hold_environment, run_job, tear_down_job
-from meshkit_chaos.campaign.result_loader import read_results, require_fault_plugins
-from meshkit_chaos.errors import UsageError
-from meshkit_chaos.execution.report_file_writer import ReportedResults
-from meshkit_chaos.execution.run_request import (
+from meshkit_chaos.api.worker import Worker
+from meshkit_chaos.api.worker_tasks import hold_environment, run_job, tear_down_job
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.gate.check import Gate, check_release, file_sha256, find_shared_history
+from meshkit_chaos.gate.evidence.commits import pin_subject
+from meshkit_chaos.gate.reading import read_policy
+from meshkit_chaos.gate.retest import read_known_failures
+from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.opening import DEFAULT_HISTORY, HISTORY_VARIABLE
+from meshkit_chaos.plan import fault_steps
+from meshkit_chaos.report.files import ReportedResults
+from meshkit_chaos.run.request import (
     MAX_REPEAT,
     MAX_SEED,
     BuildUnderTest,
@@ -27,17 +33,11 @@ from meshkit_chaos.execution.run_request import (
     Timing,
     choose_seed,
 )
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.commit_name_resolution import pin_subject
-from meshkit_chaos.gate.policy_and_override_reading import read_policy
-from meshkit_chaos.gate.release_check_workflow import Gate, check_release, file_sha256, find_shared_history
-from meshkit_chaos.gate.retest import read_known_failures
-from meshkit_chaos.history.storage_url_opener import DEFAULT_HISTORY, HISTORY_VARIABLE
-from meshkit_chaos.input_files import POLICY, SCENARIOS, load_checked_scenarios, load_scenarios_alone
-from meshkit_chaos.plan import fault_steps
-from meshkit_chaos.project.lookup import current_project, reading_project_at
-from meshkit_chaos.run_journal.append_only_file_io import JOURNAL
+from meshkit_chaos.scenario.input_files import POLICY, SCENARIOS, load_checked_scenarios, load_scenarios_alone
+from meshkit_chaos.scenario.project.lookup import current_project, reading_project_at
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.journal.files import JOURNAL
+from meshkit_chaos.verdict.results import read_results, require_fault_plugins
 
 StrPath = str | os.PathLike[str]
 

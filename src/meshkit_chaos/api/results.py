@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from meshkit_chaos.execution.report_file_writer import ReportedResults
-from meshkit_chaos.gate.decision_data_model import Decision
-from meshkit_chaos.judge import verdict_and_finding_types as internal
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName, exit_code
-from meshkit_chaos.report.gate_junit import decision_json
-from meshkit_chaos.report.gate_text import decision_text
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.output.data import decision_json
+from meshkit_chaos.gate.output.text import decision_text
+from meshkit_chaos.report.files import ReportedResults
 from meshkit_chaos.report.verdict_json import encode_verdict
+from meshkit_chaos.verdict import model as internal
+from meshkit_chaos.verdict.model import VerdictName, exit_code
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

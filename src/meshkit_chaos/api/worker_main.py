@@ -2,7 +2,7 @@
 
 import sys
 
-from meshkit_chaos.api.worker_process_connection import serve
+from meshkit_chaos.api.worker import serve
 
 if __name__ == "__main__":
     serve(int(sys.argv[1]), int(sys.argv[2]))

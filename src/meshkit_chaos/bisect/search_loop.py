@@ -11,31 +11,31 @@ from typing import Final
 
 import msgspec
 
-from meshkit_chaos.bisect.commit_run_results import (
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import HistoryProblem, JournalDamaged
+from meshkit_chaos.base.formatting import format_count
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.base.redaction.credentials import format_command
+from meshkit_chaos.bisect.algorithm import CulpritSearch, SearchSettings, SearchState
+from meshkit_chaos.bisect.commit_runner import CommitRunner, describe_trial
+from meshkit_chaos.bisect.compare_statistics import MAX_PAIRS
+from meshkit_chaos.bisect.results import BisectResult
+from meshkit_chaos.bisect.search_report import collect_search_notes, collect_tried_commits, describe_outcome, format_certainty
+from meshkit_chaos.bisect.trials import (
     CommitTrial,
     most_common_problem,
     never_starts,
     with_limit,
 )
-from meshkit_chaos.bisect.paired_build_statistics import MAX_PAIRS
-from meshkit_chaos.bisect.result_json_types import BisectResult
-from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchSettings, SearchState
-from meshkit_chaos.bisect.search_report import collect_search_notes, collect_tried_commits, describe_outcome, format_certainty
-from meshkit_chaos.bisect.single_commit_runner import CommitRunner, describe_trial
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.commit_builds.build_cache import CommitBuild
-from meshkit_chaos.commit_builds.commit_range import OLDEST, CommitRange, iter_positions
-from meshkit_chaos.environments.secret_resolution import Secrets, learn_scenarios
-from meshkit_chaos.errors import HistoryProblem, JournalDamaged
-from meshkit_chaos.execution.environment_per_run import compute_environment_class
-from meshkit_chaos.history.file_store import FileStore, FolderStore, read_files, require_content
-from meshkit_chaos.history.storage_url_opener import open_remote_store
-from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.logs import logger
-from meshkit_chaos.redaction.credentials import format_command
+from meshkit_chaos.environments.secrets.resolution import Secrets, learn_scenarios
+from meshkit_chaos.history.opening import open_remote_store
+from meshkit_chaos.history.stores.folder import FileStore, FolderStore, read_files, require_content
+from meshkit_chaos.run.builds.cache import CommitBuild
+from meshkit_chaos.run.builds.commit_range import OLDEST, CommitRange, iter_positions
+from meshkit_chaos.run.targets.per_run import compute_environment_class
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.slo.json_codec import decode, encode
 
 # Stores the trials of one bisect search on disk, and synchronizes them with other machines.
 #

@@ -12,14 +12,14 @@ from typing import Final, assert_never
 from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
-from meshkit_chaos.bisect.commit_run_results import ObjectiveResult, describe_indirect_failures, most_common_problem
-from meshkit_chaos.bisect.result_json_types import BisectResult, TriedCommit
-from meshkit_chaos.bisect.search_algorithm import CulpritSearch, SearchState
-from meshkit_chaos.commit_builds.commit_range import CommitSet, iter_positions
-from meshkit_chaos.report import svg_elements
-from meshkit_chaos.report.chart_axes import TimeAxis
-from meshkit_chaos.report.text_escaping import escape_unprintable
-from meshkit_chaos.text_formatting import format_count, format_duration, format_list, format_measured_time
+from meshkit_chaos.base.escaping import escape_unprintable
+from meshkit_chaos.base.formatting import format_count, format_duration, format_list, format_measured_time
+from meshkit_chaos.bisect.algorithm import CulpritSearch, SearchState
+from meshkit_chaos.bisect.results import BisectResult, TriedCommit
+from meshkit_chaos.bisect.trials import ObjectiveResult, describe_indirect_failures, most_common_problem
+from meshkit_chaos.report.charts import svg
+from meshkit_chaos.report.charts.axes import TimeAxis
+from meshkit_chaos.run.builds.commit_range import CommitSet, iter_positions
 
 _MIN_CERTAINTY_SHOWN: Final = 0.25
 
@@ -234,11 +234,9 @@ def render_bisect_page(result: BisectResult) -> str:
 
 
 def _draw_scale(axis: TimeAxis, limit: int) -> Markup:
-    ticks = [svg_elements.text(label, x=axis.at(time), y=32, class_="tick", anchor="middle") for time, label in axis.ticks(6)]
-    limit_label = svg_elements.text(
-        f"limit {format_duration(limit)}", x=axis.at(limit), y=13, class_="tick limit", anchor="middle"
-    )
-    return svg_elements.drawing(
+    ticks = [svg.text(label, x=axis.at(time), y=32, class_="tick", anchor="middle") for time, label in axis.ticks(6)]
+    limit_label = svg.text(f"limit {format_duration(limit)}", x=axis.at(limit), y=13, class_="tick limit", anchor="middle")
+    return svg.drawing(
         *ticks, limit_label, height=38, label=f"Recovery times; the limit is {format_duration(limit)}", class_="times"
     )
 
@@ -246,14 +244,14 @@ def _draw_scale(axis: TimeAxis, limit: int) -> Markup:
 def _draw_commit_row(tried: TriedCommit, axis: TimeAxis, limit: int) -> Markup:
     """Draw the recovery times of one commit's runs as a row of the bisect report's SVG chart, with grid and limit."""
     height = min(max(_MIN_ROW_HEIGHT, _HEIGHT_PER_RUN * len(tried.runs)), _MAX_ROW_HEIGHT)
-    grid = [svg_elements.vertical_line(axis.at(at), top=0, bottom=height, class_="grid") for at, _ in axis.ticks(6)]
+    grid = [svg.vertical_line(axis.at(at), top=0, bottom=height, class_="grid") for at, _ in axis.ticks(6)]
     marks = [
         _draw_run_mark(run, run.lo, axis, y=height * (0.1 + 0.8 * (number + 0.5) / len(tried.runs)))
         for number, run in enumerate(tried.runs)
         if run.lo is not None
     ]
-    at_limit = svg_elements.vertical_line(axis.at(limit), top=0, bottom=height, class_="limit")
-    return svg_elements.drawing(*grid, at_limit, *marks, height=height, label=summarize_runs(tried.runs), class_="times")
+    at_limit = svg.vertical_line(axis.at(limit), top=0, bottom=height, class_="limit")
+    return svg.drawing(*grid, at_limit, *marks, height=height, label=summarize_runs(tried.runs), class_="times")
 
 
 def _draw_run_mark(run: ObjectiveResult, lo: int, axis: TimeAxis, *, y: float) -> Markup:
@@ -262,5 +260,5 @@ def _draw_run_mark(run: ObjectiveResult, lo: int, axis: TimeAxis, *, y: float) -
     A time without an upper bound extends to the right edge.
     """
     end, kind = (100.0, "endless") if run.hi is None else (axis.at(run.hi), "run")
-    tip = svg_elements.element("title", f"{run.verdict}: {format_measured_time(lo, run.hi)}")
-    return svg_elements.group(tip, svg_elements.horizontal_line(axis.at(lo), end, y=y, class_=f"{kind} {run.verdict}"))
+    tip = svg.element("title", f"{run.verdict}: {format_measured_time(lo, run.hi)}")
+    return svg.group(tip, svg.horizontal_line(axis.at(lo), end, y=y, class_=f"{kind} {run.verdict}"))

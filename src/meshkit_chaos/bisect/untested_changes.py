@@ -12,23 +12,23 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from meshkit_chaos.bisect.single_commit_runner import CommitRunner
-from meshkit_chaos.commit_builds.commit_range import Commit
-from meshkit_chaos.commit_builds.unvaried_changes import (
+from meshkit_chaos.base.errors import DocumentError
+from meshkit_chaos.base.escaping import one_line
+from meshkit_chaos.base.formatting import format_list
+from meshkit_chaos.bisect.commit_runner import CommitRunner
+from meshkit_chaos.environments.templates import with_variables
+from meshkit_chaos.environments.tested_files.declarations import hash_settings
+from meshkit_chaos.run.builds.commit_range import Commit
+from meshkit_chaos.run.builds.unvaried_changes import (
     find_unvaried_changes,
     has_other_output,
     read_files_of_commit,
     system_programs,
 )
-from meshkit_chaos.environments.template_substitution import with_variables
-from meshkit_chaos.errors import DocumentError
-from meshkit_chaos.input_files import load_environment_if_valid, named_environment_file, read_document
-from meshkit_chaos.project.settings import PROJECT_FILE
-from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.scenario.binary_references import binaries_used_by, expand_variables
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.tested_files.declarations import hash_settings
-from meshkit_chaos.text_formatting import format_list
+from meshkit_chaos.scenario.environment.binaries import binaries_used_by, expand_variables
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.input_files import load_environment_if_valid, named_environment_file, read_document
+from meshkit_chaos.scenario.project.settings import PROJECT_FILE
 
 
 class UntestedChanges(NamedTuple):

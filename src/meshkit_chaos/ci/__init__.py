@@ -1,1 +1,3 @@
-"""The jobs of a CI pipeline. Each is a sequence of ordinary commands, which are printed as they run."""
+"""Continuous integration: ``jobs`` does the work of each CI job, and ``pipelines`` generates and checks the files that start
+them.
+"""

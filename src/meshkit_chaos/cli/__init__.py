@@ -1,4 +1,6 @@
-"""The command-line interface: its entry point, commands and exit codes."""
+"""The commands, which parse arguments, call the library and print. ``app`` lists them, and the folders follow the sections of
+``--help``.
+"""
 
 from __future__ import annotations
 

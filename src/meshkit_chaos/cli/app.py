@@ -15,64 +15,73 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.cli.ci_log_command_escaping import sanitized_output
-from meshkit_chaos.cli.verbosity import CommandGroup, add_verbosity_options, logging_to_stderr
-from meshkit_chaos.errors import ChaosError, DocumentError
-from meshkit_chaos.exit_status import TRACEBACK_VARIABLE, log_internal_error, note_stop_signal, tracking_exit_status
-from meshkit_chaos.logs import logger, redact
+from meshkit_chaos.base.errors import ChaosError, DocumentError
+from meshkit_chaos.base.exit_status import TRACEBACK_VARIABLE, log_internal_error, note_stop_signal, tracking_exit_status
+from meshkit_chaos.base.logs import logger, redact
+from meshkit_chaos.cli.escaping import sanitized_output
+from meshkit_chaos.cli.group import CommandGroup, add_verbosity_options, logging_to_stderr
 
 _GROUPS: Final[dict[str, dict[str, tuple[str, str]]]] = {
     "Get started": {
-        "demo": ("meshkit_chaos.cli.demo", "Run four example scenarios on a local etcd cluster."),
-        "init": ("meshkit_chaos.cli.init", "Create an example scenario file, its tests and an environment."),
-        "doctor": ("meshkit_chaos.cli.doctor", "Check which environments and faults this machine supports."),
+        "demo": ("meshkit_chaos.cli.start.demo", "Run four example scenarios on a local etcd cluster."),
+        "init": ("meshkit_chaos.cli.start.init", "Create an example scenario file, its tests and an environment."),
+        "doctor": ("meshkit_chaos.cli.start.doctor", "Check which environments and faults this machine supports."),
     },
     "Write scenarios": {
-        "new": ("meshkit_chaos.cli.new", "Add a scenario and its tests to a scenario file."),
-        "lint": ("meshkit_chaos.cli.lint", "Check scenario, test, environment, policy and override files."),
-        "test": ("meshkit_chaos.cli.test", "Test scenarios against a simulated system, in virtual time."),
-        "plan": ("meshkit_chaos.cli.plan", "Show what a run would do, or why it cannot run."),
-        "calibrate": ("meshkit_chaos.cli.calibrate", "Freeze and kill all members to find indicators that miss an outage."),
-        "list": ("meshkit_chaos.cli.list", "List the available faults, or the scenarios of a file."),
-        "rule": ("meshkit_chaos.cli.list", "Explain a lint rule."),
-        "schema": ("meshkit_chaos.cli.list", "Print the JSON Schema of a file type, for editors."),
+        "new": ("meshkit_chaos.cli.write.new", "Add a scenario and its tests to a scenario file."),
+        "lint": ("meshkit_chaos.cli.write.lint", "Check scenario, test, environment, policy and override files."),
+        "test": ("meshkit_chaos.cli.write.test", "Test scenarios against a simulated system, in virtual time."),
+        "plan": ("meshkit_chaos.cli.write.plan", "Show what a run would do, or why it cannot run."),
+        "calibrate": (
+            "meshkit_chaos.cli.write.calibrate",
+            "Freeze and kill all members to find indicators that miss an outage.",
+        ),
+        "list": ("meshkit_chaos.cli.write.reference", "List the available faults, or the scenarios of a file."),
+        "rule": ("meshkit_chaos.cli.write.reference", "Explain a lint rule."),
+        "schema": ("meshkit_chaos.cli.write.reference", "Print the JSON Schema of a file type, for editors."),
     },
     "Run": {
-        "run": ("meshkit_chaos.cli.run", "Run scenarios and evaluate their objectives."),
-        "env": ("meshkit_chaos.cli.env", "Start, stop and inspect persistent environments."),
-        "recover": ("meshkit_chaos.cli.recover", "Roll back the faults that a crashed run left behind."),
+        "run": ("meshkit_chaos.cli.running.run", "Run scenarios and evaluate their objectives."),
+        "env": ("meshkit_chaos.cli.running.env", "Start, stop and inspect persistent environments."),
+        "recover": ("meshkit_chaos.cli.running.recover", "Roll back the faults that a crashed run left behind."),
     },
     "Inspect results": {
-        "report": ("meshkit_chaos.cli.judge_and_report", "Regenerate the reports of stored runs."),
-        "judge": ("meshkit_chaos.cli.judge_and_report", "Evaluate a stored run again."),
+        "report": ("meshkit_chaos.cli.results.judge_and_report", "Regenerate the reports of stored runs."),
+        "judge": ("meshkit_chaos.cli.results.judge_and_report", "Evaluate a stored run again."),
         "check-history": (
-            "meshkit_chaos.cli.check_history",
+            "meshkit_chaos.cli.results.operations",
             "Check recorded client operations for lost writes and stale reads.",
         ),
-        "export-history": ("meshkit_chaos.cli.check_history", "Print the client operations that a run recorded."),
-        "history": ("meshkit_chaos.cli.history", "Store, list, compare and synchronise the results of past runs."),
-        "dashboard": ("meshkit_chaos.cli.dashboard", "Serve or export a dashboard of results and trends."),
+        "export-history": ("meshkit_chaos.cli.results.operations", "Print the client operations that a run recorded."),
+        "history": ("meshkit_chaos.cli.history.commands", "Store, list, compare and synchronise the results of past runs."),
+        "dashboard": ("meshkit_chaos.cli.results.dashboard", "Serve or export a dashboard of results and trends."),
     },
     "Investigate": {
-        "bisect": ("meshkit_chaos.cli.bisect", "Find the commit that made a scenario fail."),
-        "compare": ("meshkit_chaos.cli.bisect", "Build two commits, run scenarios on both, and compare the results."),
-        "shrink": ("meshkit_chaos.cli.shrink", "Reduce a failing scenario to the fewest and mildest faults."),
-        "worst": ("meshkit_chaos.cli.worst", "Find the injection offset that causes the longest recovery."),
-        "mutate": ("meshkit_chaos.cli.mutate", "Check that objectives fail when a stored run's samples are distorted."),
+        "bisect": ("meshkit_chaos.cli.investigate.bisect", "Find the commit that made a scenario fail."),
+        "compare": (
+            "meshkit_chaos.cli.investigate.bisect",
+            "Build two commits, run scenarios on both, and compare the results.",
+        ),
+        "shrink": ("meshkit_chaos.cli.investigate.shrink", "Reduce a failing scenario to the fewest and mildest faults."),
+        "worst": ("meshkit_chaos.cli.investigate.worst", "Find the injection offset that causes the longest recovery."),
+        "mutate": (
+            "meshkit_chaos.cli.investigate.mutate",
+            "Check that objectives fail when a stored run's samples are distorted.",
+        ),
     },
     "CI and release": {
-        "gate": ("meshkit_chaos.cli.gate", "Decide whether a build may be released, based on its results."),
-        "ci": ("meshkit_chaos.cli.ci", "Do the work of one CI job, on any CI system."),
+        "gate": ("meshkit_chaos.cli.release.gate", "Decide whether a build may be released, based on its results."),
+        "ci": ("meshkit_chaos.cli.release.ci", "Do the work of one CI job, on any CI system."),
         "pipelines": (
-            "meshkit_chaos.cli.pipelines_init",
+            "meshkit_chaos.cli.release.pipelines",
             "Generate CI pipelines, and check them for steps that hide failures.",
         ),
-        "notify": ("meshkit_chaos.cli.notify", "Send notifications and open tickets for results."),
+        "notify": ("meshkit_chaos.cli.notify.commands", "Send notifications and open tickets for results."),
         "comment": (
-            "meshkit_chaos.cli.bisect",
+            "meshkit_chaos.cli.investigate.bisect",
             "Post a bisect result on its ticket, or a compare result on its pull request.",
         ),
-        "native": ("meshkit_chaos.cli.native", "Build, verify and compare native (ahead-of-time compiled) binaries."),
+        "native": ("meshkit_chaos.cli.release.native", "Build, verify and compare native (ahead-of-time compiled) binaries."),
     },
 }
 """The commands of each help section, with each command's module and summary."""
@@ -172,7 +181,7 @@ def _call(work: Callable[[], object], *, errors_as_json: bool) -> tuple[int, boo
 
 def _report_os_error(error: OSError) -> int:
     """Log an operating system error and return the exit code. An error that the user cannot fix counts as internal."""
-    from meshkit_chaos.cli.os_error_messages import convert_os_error  # noqa: PLC0415  # every command would load this
+    from meshkit_chaos.cli.os_errors import convert_os_error  # noqa: PLC0415  # every command would load this
 
     user_error = convert_os_error(error)
     if user_error is None:
@@ -189,7 +198,7 @@ def _report_dirty_runs(out: Path) -> bool:
 
     Only the journals are read, because any other part of the results may have caused the error.
     """
-    from meshkit_chaos.campaign.result_loader import find_dirty_runs, is_torn_down  # noqa: PLC0415  # every command would load this
+    from meshkit_chaos.verdict.results import find_dirty_runs, is_torn_down  # noqa: PLC0415  # every command would load this
 
     runs = find_dirty_runs(out)
     for folder in runs:

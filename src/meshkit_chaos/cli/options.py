@@ -14,17 +14,17 @@ from typing import Any
 
 import click
 
-from meshkit_chaos.ci.job_variables import changed_variables
-from meshkit_chaos.cli.ci_log_command_escaping import escape_ci_commands_in_json
-from meshkit_chaos.errors import UsageError
-from meshkit_chaos.history.linked_worktrees import with_history_folder
-from meshkit_chaos.input_files import named_environment_file, read_document
-from meshkit_chaos.logs import logger
-from meshkit_chaos.project.lookup import current_project, default_environment, project_or_defaults, reading_project_at
-from meshkit_chaos.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings, is_remote
-from meshkit_chaos.redaction.credentials import MASK
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.base.formatting import PLACEHOLDER
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.base.redaction.credentials import MASK
+from meshkit_chaos.ci.jobs.variables import changed_variables
+from meshkit_chaos.cli.escaping import escape_ci_commands_in_json
+from meshkit_chaos.history.worktrees import with_history_folder
+from meshkit_chaos.scenario.input_files import named_environment_file, read_document
+from meshkit_chaos.scenario.project.lookup import current_project, default_environment, project_or_defaults, reading_project_at
+from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, PROJECT_FILE, ProjectSettings, is_remote
 from meshkit_chaos.slo.quantities import Duration
-from meshkit_chaos.text_formatting import PLACEHOLDER
 
 Callback = Callable[[click.Context, click.Parameter, Any], Any]
 

@@ -9,7 +9,7 @@
 A ``Case`` specifies how to open the environment, and which fault to try on it. A violated rule raises ``Broken``.
 """
 
-from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case, Check, deploying, undo_elsewhere
-from meshkit_chaos.conformance.fault_rules import checks, hold
+from meshkit_chaos.conformance.case import Broken, Case, Check, deploying, undo_elsewhere
+from meshkit_chaos.conformance.rules import checks, hold
 
 __all__ = ["Broken", "Case", "Check", "checks", "deploying", "hold", "undo_elsewhere"]

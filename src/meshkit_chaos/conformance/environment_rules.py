@@ -9,10 +9,10 @@ from collections.abc import Collection, Iterator
 from functools import partial
 from typing import Final
 
-from meshkit_chaos.conformance.environment_fault_fixture import Broken, Case
+from meshkit_chaos.base.errors import ChaosError
+from meshkit_chaos.conformance.case import Broken, Case
 from meshkit_chaos.environments.fingerprints import diff_fingerprints
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.errors import ChaosError
 from meshkit_chaos.faults import (
     LEVER_NAMES,
     Condition,
@@ -45,7 +45,7 @@ from meshkit_chaos.faults import (
     condition_name,
     lever_name,
 )
-from meshkit_chaos.faults.member_impairment_types import FileDamage, PowerLoss
+from meshkit_chaos.faults.conditions import FileDamage, PowerLoss
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration
 

@@ -6,10 +6,10 @@ import asyncio
 import sys
 from pathlib import Path
 
-from meshkit_chaos.environments.environment_from_saved_state import open_environment
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.reopen import open_environment
 from meshkit_chaos.faults import LeverCall
-from meshkit_chaos.json_codec import decode
+from meshkit_chaos.slo.json_codec import decode
 
 
 async def main(folder: Path, text: bytes) -> None:

@@ -7,10 +7,10 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.history.data_model import PastInvocation
+from meshkit_chaos.gate.policy.model import Policy
+from meshkit_chaos.history.model import PastInvocation
 from meshkit_chaos.history.timeline import AncestryCheck, branch_of, in_commit_order, is_same_commit
-from meshkit_chaos.trends.display_formats import format_build_name
+from meshkit_chaos.history.trends.formats import format_build_name
 
 DEFAULT, PROTECTED, UNLABELLED, OTHER = range(4)
 """The kinds of branch, most important first."""

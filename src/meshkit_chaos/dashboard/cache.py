@@ -7,7 +7,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Hashable, Sequence
 from typing import Final, TypeVar, cast
 
-from meshkit_chaos.history.data_model import (
+from meshkit_chaos.history.model import (
     DeployedExecutable,
     InvocationResults,
     OverviewReader,
@@ -16,7 +16,7 @@ from meshkit_chaos.history.data_model import (
     ResultCell,
     ResultQuery,
 )
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.slo.json_codec import encode
 
 _Value = TypeVar("_Value")
 

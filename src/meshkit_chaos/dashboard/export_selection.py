@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 from msgspec import Struct
 
-from meshkit_chaos.history.data_model import OverviewReader, PastInvocation
+from meshkit_chaos.history.model import OverviewReader, PastInvocation
 
 DEFAULT_PAGES: Final = 200
 """The number of invocations, and the number of runs, that get their own page by default."""

@@ -1,4 +1,1 @@
-"""Environments deploy and observe the system under test, and act on it through levers.
-
-This package does not depend on the fault catalogue.
-"""
+"""Deploys or attaches to the system under test, and acts on its members. Start with ``protocol``, then ``kinds.driver``."""

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec import UNSET, structs
 
 from meshkit_chaos.faults import MemberState
-from meshkit_chaos.faults.link_impairment_spec import UNLISTED
+from meshkit_chaos.faults.link_policy import UNLISTED
 
 ANY_DIGEST: Final = "any"
 """A wildcard digest that matches every other digest."""

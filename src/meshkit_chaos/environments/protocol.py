@@ -9,15 +9,15 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.actions.process_table import ListedProcess
-from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import LeverCall, MemberState, Shape, Start
-from meshkit_chaos.faults.member_action_types import Version
+from meshkit_chaos.faults.actions import Version
 from meshkit_chaos.plan import Capabilities, Placement, Plan
-from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
-from meshkit_chaos.scenario.metrics_server_settings import VersionSettings
+from meshkit_chaos.scenario.environment.settings import VersionSettings
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, Duration
+from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted
 
 if TYPE_CHECKING:  # every run waits for its watchdog, which imports this
     import httpx2

@@ -6,8 +6,8 @@ import sys
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, RiskName
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, RiskName
 
 
 @dataclass(frozen=True, slots=True)

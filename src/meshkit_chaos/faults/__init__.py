@@ -3,10 +3,7 @@
 This package contains only data and pure functions.
 """
 
-from meshkit_chaos.faults.catalogue import CATALOGUE, nearest
-from meshkit_chaos.faults.kind_definition_type import Aim, Calls, Effect, Fault, States
-from meshkit_chaos.faults.link_impairment_spec import SWITCH, Distribution, LinkPolicy, PacketCounts, Packets, beyond_netem
-from meshkit_chaos.faults.member_action_types import (
+from meshkit_chaos.faults.actions import (
     FIRST_LEVERS,
     LEVER_NAMES,
     Impose,
@@ -26,7 +23,8 @@ from meshkit_chaos.faults.member_action_types import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.faults.member_impairment_types import (
+from meshkit_chaos.faults.catalogue import CATALOGUE, nearest
+from meshkit_chaos.faults.conditions import (
     CONDITION_NAMES,
     Condition,
     ConditionName,
@@ -43,6 +41,8 @@ from meshkit_chaos.faults.member_impairment_types import (
     Reading,
     condition_name,
 )
+from meshkit_chaos.faults.kind import Aim, Calls, Effect, Fault, States
+from meshkit_chaos.faults.link_policy import SWITCH, Distribution, LinkPolicy, PacketCounts, Packets, beyond_netem
 from meshkit_chaos.faults.parameters import (
     Parameter,
     ParameterType,

@@ -12,20 +12,20 @@ from functools import cache
 from types import MappingProxyType
 from typing import Final, get_args
 
-from meshkit_chaos.entry_points import installed_plugins, is_installed, load_plugin
-from meshkit_chaos.errors import PluginError
-from meshkit_chaos.faults.certificates import CERTIFICATE_FAULTS
-from meshkit_chaos.faults.clocks import CLOCK_FAULTS
-from meshkit_chaos.faults.custom_actions import NAMED_FAULTS
-from meshkit_chaos.faults.kind_definition_type import Fault
-from meshkit_chaos.faults.network import NETWORK_FAULTS
-from meshkit_chaos.faults.node_drains import DRAIN_FAULTS
+from meshkit_chaos.base.entry_points import installed_plugins, is_installed, load_plugin
+from meshkit_chaos.base.errors import PluginError
+from meshkit_chaos.faults.builtin.certificates import CERTIFICATE_FAULTS
+from meshkit_chaos.faults.builtin.clocks import CLOCK_FAULTS
+from meshkit_chaos.faults.builtin.custom_actions import NAMED_FAULTS
+from meshkit_chaos.faults.builtin.network import NETWORK_FAULTS
+from meshkit_chaos.faults.builtin.node_drains import DRAIN_FAULTS
+from meshkit_chaos.faults.builtin.pressure import PRESSURE_FAULTS
+from meshkit_chaos.faults.builtin.processes import PROCESS_FAULTS
+from meshkit_chaos.faults.builtin.storage import STORAGE_FAULTS
+from meshkit_chaos.faults.builtin.upgrade import ROLLOUT, UPGRADE
+from meshkit_chaos.faults.guards import guard_plugin_fault
+from meshkit_chaos.faults.kind import Fault
 from meshkit_chaos.faults.parameters import ParameterType
-from meshkit_chaos.faults.plugin_guards import guard_plugin_fault
-from meshkit_chaos.faults.process_faults import PROCESS_FAULTS
-from meshkit_chaos.faults.resource_pressure import PRESSURE_FAULTS
-from meshkit_chaos.faults.storage_faults import STORAGE_FAULTS
-from meshkit_chaos.faults.upgrade import ROLLOUT, UPGRADE
 
 BUILT_IN_FAULTS: Final[Mapping[str, Fault]] = MappingProxyType(
     {

@@ -1,4 +1,4 @@
-"""The release gate: decides from the history, a policy and overrides whether a build may be released.
+"""Decides whether a build may be released.
 
-The gate opens only on evidence of a pass, and every decision lists its reasons.
+Start with ``check``, which reads the inputs, and ``decision.evaluate``, which applies the rules.
 """

@@ -7,19 +7,19 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.gate.build_branch import find_default_ref
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.decision_data_model import BLOCKED, Decision
-from meshkit_chaos.gate.evaluation_entry_point import evaluate_gate
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.sources import Sources, open_sources
-from meshkit_chaos.history.data_model import HistoryReader, PastInvocation, ResultQuery
+from meshkit_chaos.base.formatting import format_count
+from meshkit_chaos.gate.decision.evaluate import evaluate_gate
+from meshkit_chaos.gate.evidence.branches import find_default_ref
+from meshkit_chaos.gate.evidence.sources import Sources, open_sources
+from meshkit_chaos.gate.model import BLOCKED, Decision
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.policy.model import Policy
+from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.in_memory import HistoryAsOf
-from meshkit_chaos.history.result_grouping_by_cluster import build_labels, cluster_of, is_same_fanout
-from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.history.model import HistoryReader, PastInvocation, ResultQuery
+from meshkit_chaos.history.store import History
+from meshkit_chaos.history.views.clusters import build_labels, cluster_of, is_same_fanout
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.text_formatting import format_count
 
 
 class ReplayedDecision(Struct, frozen=True, kw_only=True):

@@ -11,23 +11,23 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from meshkit_chaos.campaign.scenario_selection import select_scenarios
-from meshkit_chaos.errors import CannotRun, ChaosError, UsageError
-from meshkit_chaos.gate import scenario_selection
-from meshkit_chaos.gate.build_branch import Branches, find_default_ref, find_policy_branch
-from meshkit_chaos.gate.git_scenario_loader import GitScenarios
-from meshkit_chaos.gate.policy_and_override_reading import read_policy
-from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.gate.scenario_definition_types import DefinedScenario
-from meshkit_chaos.logs import logger
-from meshkit_chaos.project.lookup import find_project
-from meshkit_chaos.project.settings import is_file_name
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.environment_inheritance import merge_with_bases
-from meshkit_chaos.scenario.yaml_file_loaders import load_environment
-from meshkit_chaos.tested_files.checkout import Checkout, Retest, is_outside
-from meshkit_chaos.tested_files.declarations import hash_settings
-from meshkit_chaos.text_formatting import format_list
+from meshkit_chaos.base.errors import CannotRun, ChaosError, UsageError
+from meshkit_chaos.base.formatting import format_list
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.environments.tested_files.checkout import Checkout, Retest, is_outside
+from meshkit_chaos.environments.tested_files.declarations import hash_settings
+from meshkit_chaos.gate.evidence.branches import Branches, find_default_ref, find_policy_branch
+from meshkit_chaos.gate.evidence.scenarios import GitScenarios
+from meshkit_chaos.gate.policy import selection
+from meshkit_chaos.gate.policy.model import Policy
+from meshkit_chaos.gate.policy.required import DefinedScenario
+from meshkit_chaos.gate.reading import read_policy
+from meshkit_chaos.scenario.environment.inheritance import merge_with_bases
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.loading import load_environment
+from meshkit_chaos.scenario.project.lookup import find_project
+from meshkit_chaos.scenario.project.settings import is_file_name
+from meshkit_chaos.scenario.selection import select_scenarios
 
 _KEYS_OF_THE_BUILD: Final = ("name", "ready")
 """Keys that stay the build's own although they are no settings. An older build may lack a newer readiness check."""
@@ -69,7 +69,7 @@ def choose_scenarios(
 ) -> list[DefinedScenario]:
     """Return the selected scenarios among ``defined``. Without a selection, they are those that the policy requires."""
     labels = [*(one.labels for one in defined), *git.required.on_trunk]
-    required = {name for one in policy.requirements for name in scenario_selection.select_scenarios(one, labels)}
+    required = {name for one in policy.requirements for name in selection.select_scenarios(one, labels)}
     is_complete = len(defined) == len(git.required.defined)
     selected = select_scenarios([one.scenario for one in defined], patterns=patterns, tags=tags, from_all_files=is_complete)
     is_chosen = patterns or tags or not policy.requirements

@@ -1,1 +1,1 @@
-"""The stored results of earlier invocations: an index of runs, their artifacts, and portable evidence bundles."""
+"""Stores results for good, and answers queries about them. Start with ``model`` for the values, and ``store`` for importing."""

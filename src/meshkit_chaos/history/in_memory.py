@@ -9,7 +9,7 @@ from itertools import islice
 
 from msgspec import structs
 
-from meshkit_chaos.history.data_model import (
+from meshkit_chaos.history.model import (
     DeployedExecutable,
     HistoryReader,
     PastInvocation,
@@ -17,7 +17,7 @@ from meshkit_chaos.history.data_model import (
     ResultCell,
     ResultQuery,
 )
-from meshkit_chaos.history.overview_table_cells import summarise_as_cell
+from meshkit_chaos.history.views.cells import summarise_as_cell
 
 _SortableResult = tuple[int, str, int, PastScenario]
 """A result preceded by its sort key: its time, its invocation and its position."""

@@ -10,16 +10,15 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.campaign.result_loader import Results
-from meshkit_chaos.errors import ChaosError, HistoryProblem, UsageError
-from meshkit_chaos.history.bundle_evaluation import no_documents
-from meshkit_chaos.history.evidence_archives import REPAIR_HINT, unpack_bundle, write_evidence
-from meshkit_chaos.history.file_store import blob_path
-from meshkit_chaos.history.member_log_archives import read_logs
-from meshkit_chaos.history.partial_pull import PartialPull
-from meshkit_chaos.history.remote_pull import TransferReport, open_project_area, pull, push
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.retention_cleanup import (
+from meshkit_chaos.base.errors import ChaosError, HistoryProblem, UsageError
+from meshkit_chaos.base.files import write_derived
+from meshkit_chaos.base.formatting import format_count
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.history.files.bundles import REPAIR_HINT, unpack_bundle, write_evidence
+from meshkit_chaos.history.files.inventory import StoredFiles
+from meshkit_chaos.history.files.logs import read_logs
+from meshkit_chaos.history.importing.evaluation import no_documents
+from meshkit_chaos.history.maintenance.retention import (
     OldBundle,
     RetentionRules,
     drop_files,
@@ -29,11 +28,12 @@ from meshkit_chaos.history.retention_cleanup import (
     find_old_logs,
     remove_deliveries,
 )
-from meshkit_chaos.history.stored_files import StoredFiles
-from meshkit_chaos.logs import logger
-from meshkit_chaos.scratch import write_derived
+from meshkit_chaos.history.remote.selection import PartialPull
+from meshkit_chaos.history.remote.transfer import TransferReport, open_project_area, pull, push
+from meshkit_chaos.history.store import History
+from meshkit_chaos.history.stores.folder import blob_path
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.verdict.results import Results
 
 _IMPORT_OUTCOMES: Final = {
     "new": "imported",

@@ -11,10 +11,10 @@ from typing import Final, TypeVar
 
 from msgspec import Struct
 
-from meshkit_chaos.history.data_model import PastInvocation, PastScenario, ResultCell, RunContext
-from meshkit_chaos.history.result_grouping_by_cluster import HistoryEntry, cluster_of
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.tested_files.lists import Sameness, compare_lists
+from meshkit_chaos.history.model import PastInvocation, PastScenario, ResultCell, RunContext
+from meshkit_chaos.history.views.clusters import HistoryEntry, cluster_of
+from meshkit_chaos.verdict.model import VerdictName
+from meshkit_chaos.verdict.tested_files import Sameness, compare_lists
 
 MIN_HASH_LENGTH: Final = 7
 """The shortest abbreviated hash that identifies a commit, which is git's default length."""

@@ -1,1 +1,1 @@
-"""Notifications: turn results into messages, store them in an outbox, and send each one once to its channel."""
+"""Decides whom to notify, queues the notifications and sends them. Start with ``operations``, then ``decisions.results``."""

@@ -7,23 +7,23 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.gate.policy_and_override_reading import read_decision_file, read_override_decisions
-from meshkit_chaos.history.project_identity_and_namespaces import detect_project
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.storage_url_opener import open_history
-from meshkit_chaos.logs import logger
-from meshkit_chaos.notify.outbox import Outbox, OutboxRow
-from meshkit_chaos.notify.outbox_workers import earlier_rejections, send_pending, store_delivery_records
-from meshkit_chaos.notify.result_import_and_enqueue import EnqueueResult
-from meshkit_chaos.notify.routes_file import RoutesFile, read_routes
-from meshkit_chaos.notify.trigger_event_builders import (
+from meshkit_chaos.base.formatting import format_count
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.gate.reading import read_decision_file, read_override_decisions
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.projects.identity import detect_project
+from meshkit_chaos.history.store import History
+from meshkit_chaos.notify.outbox.enqueue import EnqueueResult
+from meshkit_chaos.notify.outbox.table import Outbox, OutboxRow
+from meshkit_chaos.notify.outbox.workers import earlier_rejections, send_pending, store_delivery_records
+from meshkit_chaos.notify.routes.file import RoutesFile, read_routes
+from meshkit_chaos.notify.triggers import (
     build_gate_triggers,
     build_missing_nightly_trigger,
     enqueue,
     enqueue_notifications,
 )
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.text_formatting import format_count
 
 EXIT_UNDELIVERED: Final = 2
 DEFAULT_WAIT: Final = Duration.parse("2m")

@@ -1,8 +1,10 @@
 """Deterministic planning of a run from a scenario, an environment and a seed, or the reasons why it cannot run."""
 
+from meshkit_chaos.plan.compiler import compile_steps, fault_steps, seeded_jitter
 from meshkit_chaos.plan.control_run import without_faults
 from meshkit_chaos.plan.feasibility import find_plan_rejections
-from meshkit_chaos.plan.graph_node_types import (
+from meshkit_chaos.plan.injection_offset import seed_of_night, seeded_injection_offset
+from meshkit_chaos.plan.nodes import (
     AdjustNode,
     Capabilities,
     HoldNode,
@@ -14,9 +16,7 @@ from meshkit_chaos.plan.graph_node_types import (
     UntilNode,
 )
 from meshkit_chaos.plan.planner import STEADY_STATE_TIMEOUT, capabilities_of, make_plan
-from meshkit_chaos.plan.seeded_injection_offset import seed_of_night, seeded_injection_offset
-from meshkit_chaos.plan.step_compiler import compile_steps, fault_steps, seeded_jitter
-from meshkit_chaos.plan.target_selection import (
+from meshkit_chaos.plan.targets import (
     Placement,
     blast_limit,
     candidates_of,

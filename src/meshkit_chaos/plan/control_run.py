@@ -10,7 +10,7 @@ from typing import assert_never
 
 from msgspec import structs
 
-from meshkit_chaos.plan.graph_node_types import (
+from meshkit_chaos.plan.nodes import (
     AdjustNode,
     HoldNode,
     InjectNode,

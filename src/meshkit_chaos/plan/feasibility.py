@@ -9,10 +9,11 @@ import difflib
 from collections.abc import Iterable, Iterator
 
 from meshkit_chaos.faults import CATALOGUE, Aim, Fault, Shape, parse_size, size_text
-from meshkit_chaos.faults.link_impairment_spec import UNLISTED
-from meshkit_chaos.faults.member_action_types import UNLISTED_LEVERS
-from meshkit_chaos.faults.member_impairment_types import DESTRUCTIVE_CONDITIONS
-from meshkit_chaos.plan.graph_node_types import Capabilities, InjectNode, Node, RevertNode
+from meshkit_chaos.faults.actions import UNLISTED_LEVERS
+from meshkit_chaos.faults.conditions import DESTRUCTIVE_CONDITIONS
+from meshkit_chaos.faults.link_policy import UNLISTED
+from meshkit_chaos.plan.compiler import compile_steps, fault_steps
+from meshkit_chaos.plan.nodes import Capabilities, InjectNode, Node, RevertNode
 from meshkit_chaos.plan.overlapping_faults import (
     certain_targets,
     certainly_active_before,
@@ -20,10 +21,9 @@ from meshkit_chaos.plan.overlapping_faults import (
     min_members_down,
     min_targets_at_once,
 )
-from meshkit_chaos.plan.step_compiler import compile_steps, fault_steps
-from meshkit_chaos.plan.target_selection import blast_limit, candidates_of, excluded_from_targets, names_in_parameters
-from meshkit_chaos.plan.upgrade_steps import find_upgrade_rejections
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.plan.targets import blast_limit, candidates_of, excluded_from_targets, names_in_parameters
+from meshkit_chaos.plan.upgrades import find_upgrade_rejections
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual, kind_of
 from meshkit_chaos.scenario.model import MAX_STEPS, STEP_TARGET, FaultStep, PlanRejection, Scenario, count_expanded_steps
 from meshkit_chaos.slo import Duration, Ratio

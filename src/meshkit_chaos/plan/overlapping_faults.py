@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from meshkit_chaos.faults import CATALOGUE, Fault
-from meshkit_chaos.faults.upgrade import is_done_by_controller
-from meshkit_chaos.plan.graph_node_types import InjectNode, Node, RevertNode
-from meshkit_chaos.plan.target_selection import requested_target_count
+from meshkit_chaos.faults.builtin.upgrade import is_done_by_controller
+from meshkit_chaos.plan.nodes import InjectNode, Node, RevertNode
+from meshkit_chaos.plan.targets import requested_target_count
 from meshkit_chaos.scenario.model import FaultStep
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import Final, assert_never
 
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.faults.plugin_guards import PLUGIN_BUG
-from meshkit_chaos.faults.upgrade import is_done_by_controller
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.faults.builtin.upgrade import is_done_by_controller
+from meshkit_chaos.faults.guards import PLUGIN_BUG
+from meshkit_chaos.plan.compiler import compile_steps
 from meshkit_chaos.plan.feasibility import find_plan_rejections, sample_lag
-from meshkit_chaos.plan.graph_node_types import (
+from meshkit_chaos.plan.injection_offset import seeded_injection_offset
+from meshkit_chaos.plan.nodes import (
     AdjustNode,
     Capabilities,
     HoldNode,
@@ -19,11 +21,9 @@ from meshkit_chaos.plan.graph_node_types import (
     RevertNode,
     UntilNode,
 )
-from meshkit_chaos.plan.seeded_injection_offset import seeded_injection_offset
-from meshkit_chaos.plan.step_compiler import compile_steps
-from meshkit_chaos.plan.target_selection import blast_limit
-from meshkit_chaos.plan.upgrade_steps import RESTORED_MEMBER_WATCH, RESTORED_SYSTEM_WATCH, has_upgrade, readiness_limit
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.plan.targets import blast_limit
+from meshkit_chaos.plan.upgrades import RESTORED_MEMBER_WATCH, RESTORED_SYSTEM_WATCH, has_upgrade, readiness_limit
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.model import MembersPrerequisite, Scenario
 from meshkit_chaos.slo import Duration

@@ -1,10 +1,11 @@
 """The public names for writing a notification channel as a plug-in."""
 
-from meshkit_chaos.notify.channels.common_yaml_keys import ChannelKeys, Secret, Url, to_secret_ref
-from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.settings_base_class import Channel
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.notify.channels.context import SenderContext
+from meshkit_chaos.notify.channels.keys import ChannelKeys, Secret, Url, to_secret_ref
+from meshkit_chaos.notify.channels.protocol import RateLimit, RequestPreview, Sender
+from meshkit_chaos.notify.channels.send_only import SendOnlySender
+from meshkit_chaos.notify.channels.settings import Channel
+from meshkit_chaos.notify.model import (
     Delivered,
     Delivery,
     MaybeDelivered,
@@ -14,9 +15,8 @@ from meshkit_chaos.notify.delivery_types import (
     RetryLater,
     SendOutcome,
 )
-from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
-from meshkit_chaos.yaml_loading.field_types import Line, optional_key, required_key
+from meshkit_chaos.scenario.environment.settings import SecretRef
+from meshkit_chaos.scenario.yaml.field_types import Line, optional_key, required_key
 
 __all__ = [
     "Channel",

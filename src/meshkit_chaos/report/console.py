@@ -13,12 +13,11 @@ from typing import Final
 
 from rich.cells import cell_len
 
+from meshkit_chaos.base.escaping import one_line
+from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.faults import lever_name
-from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
-from meshkit_chaos.judge.run_validity_checks import FAULT_FREE_HINT
-from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Repetition, Verdict, VerdictName
-from meshkit_chaos.report.event_descriptions import EventDescription, describe_event, describe_targets, format_members
-from meshkit_chaos.report.shared_labels_and_formats import (
+from meshkit_chaos.report.events import EventDescription, describe_event, describe_targets, format_members
+from meshkit_chaos.report.labels import (
     SIMULATED_NOTE,
     URGENCY,
     VERDICT_LABELS,
@@ -39,9 +38,10 @@ from meshkit_chaos.report.shared_labels_and_formats import (
     was_simulated,
     was_torn_down,
 )
-from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.run_journal import events as ev
-from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.model import InvocationVerdict, Repetition, Verdict, VerdictName
+from meshkit_chaos.verdict.validity.checks import FAULT_FREE_HINT
+from meshkit_chaos.verdict.validity.failed_starts import FAILED_START_PREFIX
 
 _RESET: Final = "\x1b[0m"
 _COLOUR: Final[dict[VerdictName, str]] = {

@@ -15,17 +15,10 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.judge.failed_starts import FAILED_START_PREFIX
-from meshkit_chaos.judge.verdict_and_finding_types import (
-    Finding,
-    InvocationVerdict,
-    Repetition,
-    Verdict,
-    VerdictName,
-    worst_verdict,
-)
+from meshkit_chaos.base.escaping import one_line
+from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.report.junit_writer import Case, CaseProblem, Suite, qualify_classname, render_junit
-from meshkit_chaos.report.shared_labels_and_formats import (
+from meshkit_chaos.report.labels import (
     ENVIRONMENT_STATES,
     OUTCOME_LABELS,
     VERDICT_MEANINGS,
@@ -34,9 +27,16 @@ from meshkit_chaos.report.shared_labels_and_formats import (
     format_measurement,
     format_subject,
 )
-from meshkit_chaos.report.text_escaping import one_line
-from meshkit_chaos.run_journal.executable_info import is_simulated
-from meshkit_chaos.text_formatting import format_count
+from meshkit_chaos.verdict.journal.executables import is_simulated
+from meshkit_chaos.verdict.model import (
+    Finding,
+    InvocationVerdict,
+    Repetition,
+    Verdict,
+    VerdictName,
+    worst_verdict,
+)
+from meshkit_chaos.verdict.validity.failed_starts import FAILED_START_PREFIX
 
 _FAILURE_TYPES: Final[dict[VerdictName, str]] = {
     "fail": "objective missed",

@@ -12,7 +12,7 @@ from xml.etree import ElementTree as ET
 
 from msgspec import Struct
 
-from meshkit_chaos.report.text_escaping import escape_unprintable, one_line
+from meshkit_chaos.base.escaping import escape_unprintable, one_line
 
 _XML_ILLEGAL: Final = re.compile(r"[\x00-\x08\x0b-\x1f\ud800-\udfff\ufffe\uffff]")
 

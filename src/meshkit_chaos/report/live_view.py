@@ -14,11 +14,11 @@ from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
 
+from meshkit_chaos.base.escaping import one_line, truncate
 from meshkit_chaos.report.console import ProgressFormatter
-from meshkit_chaos.report.live_progress_state import Progress, advance_clock, apply_entry
-from meshkit_chaos.report.text_escaping import one_line, truncate
-from meshkit_chaos.run_journal import events as ev
+from meshkit_chaos.report.live_progress import Progress, advance_clock, apply_entry
 from meshkit_chaos.slo import Goodness
+from meshkit_chaos.verdict.journal import events as ev
 
 _SIGN: Final[dict[Goodness, str]] = {"good": "✓", "bad": "✗", "unknown": "?"}
 _STYLE: Final[dict[Goodness, str]] = {"good": "green", "bad": "bold red", "unknown": "yellow"}

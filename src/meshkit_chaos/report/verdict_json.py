@@ -11,10 +11,10 @@ from typing import Any, Final
 
 import msgspec
 
-from meshkit_chaos.json_codec import encode_pretty, to_plain_data
-from meshkit_chaos.judge.verdict_and_finding_types import InvocationVerdict, Verdict
-from meshkit_chaos.report.text_escaping import escape_unprintable
+from meshkit_chaos.base.escaping import escape_unprintable
 from meshkit_chaos.slo import Duration, Ratio
+from meshkit_chaos.slo.json_codec import encode_pretty, to_plain_data
+from meshkit_chaos.verdict.model import InvocationVerdict, Verdict
 
 SCHEMA_VERSION: Final = 1
 

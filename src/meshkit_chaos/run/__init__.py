@@ -1,1 +1,4 @@
-"""Execution of a plan: a pure state machine, the engine that drives it, a watchdog, and crash recovery."""
+"""Runs scenarios.
+
+Start with ``request``, which says what to run, and ``execute``, which carries it out through ``campaign`` and ``engine``.
+"""

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from types import FrameType
 from typing import Final
 
-from meshkit_chaos.exit_status import note_stop_signal
+from meshkit_chaos.base.exit_status import note_stop_signal
 
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 

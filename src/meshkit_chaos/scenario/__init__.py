@@ -1,6 +1,4 @@
-"""Loading and linting of scenario, environment and test files.
+"""The scenario, environment and project files: their schemas, their lint rules and the frozen models built from them.
 
-Loaders turn the bytes of a YAML file into frozen values, or report every problem with its file, line and column. They read no
-files and execute nothing. This package imports nothing here, so that code that needs only the value types does not pay for
-importing the YAML parser.
+Start with ``model``, then ``loading``.
 """

@@ -8,7 +8,7 @@ from typing import Final, Literal, assert_never
 from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.faults import ParameterValue
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.slo import Band, Check, Duration, Indicator, Objective, Ratio
 from meshkit_chaos.slo.probe import WorkloadCheck
 from meshkit_chaos.slo.workload import Workload

@@ -12,9 +12,8 @@ from typing import Any, Final, assert_never
 import yaml
 from msgspec import structs
 
-from meshkit_chaos import promql
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.scenario.lint.probe_usage_in_queries import probes_read_by
+from meshkit_chaos.scenario.lint.queries import probes_read_by
 from meshkit_chaos.scenario.model import (
     CheckPrerequisite,
     FaultStep,
@@ -32,10 +31,10 @@ from meshkit_chaos.scenario.model import (
     UntilStep,
     WaitStep,
 )
-from meshkit_chaos.slo import Check, CommandCheck, Duration, HttpCheck, Indicator, Objective, Probe, Ratio, TcpCheck
+from meshkit_chaos.scenario.yaml.bindings import field_default
+from meshkit_chaos.slo import Check, CommandCheck, Duration, HttpCheck, Indicator, Objective, Probe, Ratio, TcpCheck, promql
 from meshkit_chaos.slo.probe import ReadyCheck, WorkloadCheck
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
 
 _LINE_WIDTH: Final = 110
 _ZERO_DURATION: Final = Duration(0)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from gate_builders import HOUR, NOW
 
-from meshkit_chaos.dashboard.binaries.size_chart import build_binary_sections, format_byte_size
-from meshkit_chaos.history.data_model import DeployedExecutable
+from meshkit_chaos.dashboard.pages.binaries import build_binary_sections, format_byte_size
+from meshkit_chaos.history.model import DeployedExecutable
 
 
 def make_executables(*several: int, name: str = "node") -> list[DeployedExecutable]:

@@ -17,22 +17,22 @@ from hypothesis import strategies as st
 from msgspec import Struct, structs
 from postgres_server import run_postgres
 
-from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.base.clock import ManualClock
 from meshkit_chaos.dashboard.cache import CachedReader
-from meshkit_chaos.dashboard.data_source_assembly import LiveSources
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
-from meshkit_chaos.dashboard.page_router import PAGES, Site
-from meshkit_chaos.dashboard.server.json_api_endpoints import ENDPOINTS, Api, call_endpoint
-from meshkit_chaos.history import index_locks_and_writes
-from meshkit_chaos.history.data_model import OverviewReader, PastInvocation, PastScenario, ResultCell, ResultQuery
-from meshkit_chaos.history.database import Database
+from meshkit_chaos.dashboard.live_sources import LiveSources
+from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
+from meshkit_chaos.dashboard.router import PAGES, Site
+from meshkit_chaos.dashboard.server.api import ENDPOINTS, Api, call_endpoint
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.history.files.marks import Mark
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.history.index_version import index_version
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview
-from meshkit_chaos.history.run_invalidations import Mark
-from meshkit_chaos.history.storage_url_opener import open_history_at
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.history.index import writes
+from meshkit_chaos.history.index.database import Database
+from meshkit_chaos.history.index.overview import DatabaseOverview
+from meshkit_chaos.history.index.version import index_version
+from meshkit_chaos.history.model import OverviewReader, PastInvocation, PastScenario, ResultCell, ResultQuery
+from meshkit_chaos.history.opening import open_history_at
+from meshkit_chaos.verdict.model import VerdictName
 from thoroughness import examples, thorough
 
 SCENARIOS = ("leader-killed", "network-cut", "disk-slow")
@@ -115,16 +115,16 @@ class CacheHarness:
     def do(self, act: HistoryChange) -> None:
         with self.writer.writing() as connection:
             if act.what == "ingest":
-                index_locks_and_writes.put_invocation(connection, *build_ingested_invocation(act), bundle="b")
+                writes.put_invocation(connection, *build_ingested_invocation(act), bundle="b")
             elif act.what == "prune":
-                index_locks_and_writes.delete_invocation(connection, f"I{act.which}")
+                writes.delete_invocation(connection, f"I{act.which}")
             elif act.what == "deliver":
                 connection.exec_driver_sql("INSERT INTO rates VALUES ('b', '', 1, 1) ON CONFLICT (bucket) DO NOTHING")
             else:
                 self._marks += 1
                 run, counts = f"R{act.which}{SCENARIOS[0]}0", act.what == "unmark"
                 mark = Mark(mark=f"M{self._marks:09}", run=run, at=NOW + self._marks, reason="r", by="b", counts=counts)
-                index_locks_and_writes.put_mark(connection, mark)
+                writes.put_mark(connection, mark)
 
 
 @contextmanager
@@ -245,7 +245,7 @@ def test_out_of_order_commit_is_not_missed(tmp_path: Path) -> None:
     """PostgreSQL transactions may commit in a different order than they began. Each is shown once it is visible."""
     with run_postgres() as url, open_cache_harness(url, tmp_path) as held:
         with held.writer.writing() as slow:
-            index_locks_and_writes.put_invocation(slow, *build_ingested_invocation(CHANGE_SEQUENCE[0]), bundle="b")
+            writes.put_invocation(slow, *build_ingested_invocation(CHANGE_SEQUENCE[0]), bundle="b")
             held.do(CHANGE_SEQUENCE[1])
             assert run_cacheable_queries(held.kept) == run_cacheable_queries(held.plain)
         assert run_cacheable_queries(held.kept) == run_cacheable_queries(held.plain)

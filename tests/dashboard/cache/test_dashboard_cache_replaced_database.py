@@ -22,12 +22,12 @@ from test_dashboard_cache_invalidation import (
     run_cacheable_queries,
 )
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history import index_locks_and_writes
-from meshkit_chaos.history.database import Database
-from meshkit_chaos.history.index_tables import results
-from meshkit_chaos.history.storage_url_opener import open_history_at
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.history.index import writes
+from meshkit_chaos.history.index.database import Database
+from meshkit_chaos.history.index.tables import results
+from meshkit_chaos.history.opening import open_history_at
 
 
 @contextlib.contextmanager
@@ -152,13 +152,11 @@ def test_replica_shows_commits_while_older_transaction_is_open(tmp_path: Path) -
         ):
             held = CacheHarness(history.database, replica.database)
             with history.database.writing() as old:
-                index_locks_and_writes.put_invocation(old, *build_ingested_invocation(CHANGE_SEQUENCE[0]), bundle="b")
+                writes.put_invocation(old, *build_ingested_invocation(CHANGE_SEQUENCE[0]), bundle="b")
                 with more.writer.writing() as younger:
-                    index_locks_and_writes.put_invocation(younger, *build_ingested_invocation(CHANGE_SEQUENCE[1]), bundle="b")
+                    writes.put_invocation(younger, *build_ingested_invocation(CHANGE_SEQUENCE[1]), bundle="b")
                     with more.reading.writing() as youngest:
-                        index_locks_and_writes.put_invocation(
-                            youngest, *build_ingested_invocation(CHANGE_SEQUENCE[3]), bundle="b"
-                        )
+                        writes.put_invocation(youngest, *build_ingested_invocation(CHANGE_SEQUENCE[3]), bundle="b")
                     wait_for_replica(url, copy)
                     assert run_cacheable_queries(held.kept) == run_cacheable_queries(held.plain)
                     assert [one.invocation for one in held.kept.newest(9)] == ["I7"]
@@ -212,5 +210,5 @@ def test_cache_sees_rows_from_logical_replication(tmp_path: Path) -> None:
             with held.writer.writing() as connection:
                 connection.exec_driver_sql("SET LOCAL session_replication_role = replica")
                 if act.what == "ingest":
-                    index_locks_and_writes.put_invocation(connection, *build_ingested_invocation(act), bundle="b")
+                    writes.put_invocation(connection, *build_ingested_invocation(act), bundle="b")
             assert run_cacheable_queries(held.kept) == run_cacheable_queries(held.plain)

@@ -13,10 +13,10 @@ from history_builder import open_test_history
 from msgspec import structs
 from page_reading import make_sources
 
-from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard.answers import answer_default_branch
 from meshkit_chaos.dashboard.cache import Cache
-from meshkit_chaos.dashboard.data_source_assembly import LiveSources
-from meshkit_chaos.dashboard.release_readiness.answers import answer_default_branch
+from meshkit_chaos.dashboard.live_sources import LiveSources
 
 POLICY = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: ['*']}]\n"
 OVERRIDE = """version: 1

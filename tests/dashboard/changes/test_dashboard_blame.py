@@ -8,9 +8,9 @@ from gate_builders import make_result, make_run
 from msgspec import structs
 from page_reading import make_sources, page_text
 
-from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.setting_changes_between_results import describe_other_changes
-from meshkit_chaos.trends.lasting_change_summaries import describe_suspects, find_lasting_changes, runs_oldest_first
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.history.trends.changes import describe_suspects, find_lasting_changes, runs_oldest_first
+from meshkit_chaos.history.views.setting_changes import describe_other_changes
 
 SETTING = "the scenario, its environment or a variable"
 

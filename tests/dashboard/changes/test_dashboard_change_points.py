@@ -11,16 +11,21 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as some
 
-from meshkit_chaos.demo_history.simulated_nights import GRADUAL_CHANGE_BUILD, STEP_CHANGE_BUILD, build_world, list_nights
-from meshkit_chaos.gate.exact_statistics import TimeInterval, fisher_p_value, is_certainly_longer
-from meshkit_chaos.trends.change_points import (
+from meshkit_chaos.authoring.demo_history.simulated_nights import (
+    GRADUAL_CHANGE_BUILD,
+    STEP_CHANGE_BUILD,
+    build_world,
+    list_nights,
+)
+from meshkit_chaos.history.trends.change_points import (
     MIN_SEGMENT_RUNS,
     find_failure_rate_changes,
     find_time_changes,
     gehan_scores,
     score_sum_p_value,
 )
-from meshkit_chaos.trends.failure_clustering_p_value import exact_series_p_value
+from meshkit_chaos.history.trends.failure_clustering import exact_series_p_value
+from meshkit_chaos.history.trends.statistics import TimeInterval, fisher_p_value, is_certainly_longer
 from thoroughness import examples
 
 MS = 10**6

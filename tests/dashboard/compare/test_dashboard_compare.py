@@ -9,14 +9,14 @@ from gate_builders import NOW, SECOND, make_result, make_run
 from history_builder import TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
 from page_reading import make_sources, page_text
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.history.archive_extraction import open_stored_results
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview
-from meshkit_chaos.trends.comparison import compare_results
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.history.files.extraction import open_stored_results
+from meshkit_chaos.history.index.overview import DatabaseOverview
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.history.trends.comparison import compare_results
 
 
 def night(number, seconds=1.0, verdict="pass", *, scenario="leader-killed", version="1.0", branch="main", **run):
@@ -107,7 +107,7 @@ def test_two_runs_are_shown_with_their_timelines(tmp_path: Path) -> None:
             clock=ManualClock(wall_ns=NOW),
             evidence=lambda invocation: open_stored_results(held.database, held.store, invocation),
         )
-        page = Site(made_of).page(page_url_paths.COMPARE, {"before": f"run:{runs[1]}", "after": f"run:{runs[0]}"}) or ""
+        page = Site(made_of).page(urls.COMPARE, {"before": f"run:{runs[1]}", "after": f"run:{runs[0]}"}) or ""
         assert page.count("Times are in seconds from") == 2
         ids = re.findall(r' id="([^"]*)"', page)
         assert len(ids) == len(set(ids))

@@ -6,14 +6,14 @@ import pytest
 from gate_builders import NOW, make_history, make_policy, make_result, make_run
 from msgspec import structs
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.coverage.page import CoverageMatrix, build_coverage_matrix
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.pages.coverage import CoverageMatrix, build_coverage_matrix
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.history.model import PastScenario
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.model import VerdictName
 
 KINDS = ("kill", "pause", "partition")
 
@@ -94,7 +94,7 @@ def test_coverage_ignores_other_environment_classes(wanted: str) -> None:
     def page(one: PastScenario) -> str:
         settings = DashboardSettings(project="mesh", policy=rules)
         made_of = DataSources(reader=make_history(one), settings=settings, clock=ManualClock(wall_ns=NOW))
-        return Site(made_of).page(page_url_paths.COVERAGE) or ""
+        return Site(made_of).page(urls.COVERAGE) or ""
 
     assert f"in an environment of class {wanted}" in page(laptop)
     assert 'href="scenario/leadership-kill.html"' in page(alike)

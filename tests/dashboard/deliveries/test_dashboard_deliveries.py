@@ -8,13 +8,13 @@ from collections.abc import Sequence
 import pytest
 from gate_builders import NOW, SECOND, make_history, make_result
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.notification_status.page import MAX_ROWS, NEWEST_DELIVERIES
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.notify.delivery_types import Delivery, DeliveryState, NotifyAction
-from meshkit_chaos.notify.sparkline import Message
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.pages.deliveries import MAX_ROWS, NEWEST_DELIVERIES
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.notify.messages.content import Message
+from meshkit_chaos.notify.model import Delivery, DeliveryState, NotifyAction
 
 
 def make_delivery(number: int, state: DeliveryState = "delivered", *, title: str = "About") -> Delivery:
@@ -105,7 +105,7 @@ def test_last_page_notes_omitted_older_deliveries() -> None:
 def test_server_search_covers_all_pages() -> None:
     """The search finds a delivery on a later page, and served pages link to the search."""
     served = make_site([make_delivery(number) for number in range(NEWEST_DELIVERIES)], served=True)
-    found = served.page(page_url_paths.SEARCH, {"q": f"about {NEWEST_DELIVERIES - 1}"}) or ""
+    found = served.page(urls.SEARCH, {"q": f"about {NEWEST_DELIVERIES - 1}"}) or ""
     assert f"About {NEWEST_DELIVERIES - 1}" in found
     assert '<a href="../search.html">search</a> to look' in (served.page("deliveries/3.html") or "")
     assert (
@@ -116,5 +116,5 @@ def test_server_search_covers_all_pages() -> None:
 def test_few_deliveries_need_no_pagination() -> None:
     """There is no pagination when all deliveries fit on one page."""
     pages = export_delivery_pages([make_delivery(number) for number in range(MAX_ROWS)])
-    assert list(pages) == [page_url_paths.DELIVERIES]
-    assert "Pages of deliveries" not in pages[page_url_paths.DELIVERIES]
+    assert list(pages) == [urls.DELIVERIES]
+    assert "Pages of deliveries" not in pages[urls.DELIVERIES]

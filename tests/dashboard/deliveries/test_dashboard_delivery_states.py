@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 from gate_builders import HOUR, NOW, make_history, make_result
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
-from meshkit_chaos.dashboard.notification_status.page import STATE_MEANINGS, build_deliveries_page
-from meshkit_chaos.notify.delivery_types import DROPPED, Delivery, DeliveryState, NotifyAction, Receipt
-from meshkit_chaos.notify.sparkline import Message
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
+from meshkit_chaos.dashboard.pages.deliveries import STATE_MEANINGS, build_deliveries_page
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.notify.messages.content import Message
+from meshkit_chaos.notify.model import DROPPED, Delivery, DeliveryState, NotifyAction, Receipt
 
 
 def make_delivery(state: DeliveryState, *, channel: str = "chat", **changes: Any) -> Delivery:

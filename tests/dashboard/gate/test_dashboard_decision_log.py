@@ -9,16 +9,16 @@ import pytest
 from gate_builders import HOUR, NOW, make_decision, make_history, make_overrides, make_policy, make_result
 from msgspec import json, structs
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.gate.decision_log import MAX_ENTRIES, build_decision_log
-from meshkit_chaos.dashboard.gate.page import build_gate_page
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry, verify_log
-from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.pages.gate import build_gate_page
+from meshkit_chaos.dashboard.pages.gate_log import MAX_ENTRIES, build_decision_log
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.gate.log.audit import GENESIS_HASH, LogEntry, seal_entry, verify_log
+from meshkit_chaos.gate.overrides.model import Overrides
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.slo.json_codec import encode
 
 DAY = 24 * HOUR
 GRANTED_OVERRIDES = make_overrides(
@@ -57,7 +57,7 @@ def render_gate_page(log: bytes | None, held: MemoryHistory | None = None) -> st
     made_of = DataSources(
         reader=held or make_history(make_result("fail")), settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files
     )
-    return Site(made_of).page(page_url_paths.GATE) or ""
+    return Site(made_of).page(urls.GATE) or ""
 
 
 def test_decisions_are_counted_by_month(golden) -> None:
@@ -140,7 +140,7 @@ def test_override_shows_whether_gate_used_it(golden) -> None:
         here,
         None,
         now=NOW,
-        page_path=page_url_paths.GATE,
+        page_path=urls.GATE,
         known=frozenset(),
     )
     assert shown.overrides[0].use == golden
@@ -161,7 +161,7 @@ def test_comparisons_are_a_table() -> None:
     ]
     held = make_history(make_result("pass"), *earlier)
     made_of = DataSources(reader=held, settings=DashboardSettings(project="mesh", policy=rules), clock=ManualClock(wall_ns=NOW))
-    shown = Site(made_of).page(page_url_paths.GATE) or ""
+    shown = Site(made_of).page(urls.GATE) or ""
     assert "Compared with earlier releases: 2 comparisons" in shown
     assert "converge-one-leader, time" in shown
 
@@ -177,7 +177,7 @@ def test_no_page_trusts_an_altered_log() -> None:
                 reader=held, settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW), gate_files=files
             )
         )
-        grid, line = made.page(page_url_paths.GRID) or "", made.page(page_url_paths.scenario_page("leader-killed")) or ""
+        grid, line = made.page(urls.GRID) or "", made.page(urls.scenario_page("leader-killed")) or ""
         assert ('<span class="tag">gate</span>' in line) is believed
-        for rendered in (line, grid, made.page(page_url_paths.READINESS) or ""):
+        for rendered in (line, grid, made.page(urls.READINESS) or ""):
             assert ("log was altered" in rendered) is not believed

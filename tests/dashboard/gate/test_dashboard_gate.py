@@ -8,11 +8,11 @@ from __future__ import annotations
 from gate_builders import NOW, make_decision, make_policy
 from test_gate_situations import POLICIES, history_for_row, load_rows, overrides_for_row
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.release_readiness.answers import answer_default_branch
-from meshkit_chaos.gate.candidate_build_matching import Subject
-from meshkit_chaos.gate.override_data_model import Overrides
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard.answers import answer_default_branch
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.subject import Subject
 
 
 def test_dashboard_agrees_with_gate_in_every_situation() -> None:

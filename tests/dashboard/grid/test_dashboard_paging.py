@@ -11,18 +11,18 @@ from gate_builders import HOUR, NOW, make_invocation, make_policy, make_result, 
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.clock import ManualClock
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
 from meshkit_chaos.dashboard.cache import CachedReader
-from meshkit_chaos.dashboard.data_sources import GRID_COLUMNS, DashboardSettings, DataSources
-from meshkit_chaos.dashboard.page_router import PAGES, Site
-from meshkit_chaos.dashboard.results_grid.results_table import render_all_grid_subpages
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.night_columns import find_page_span, iter_page_starts, paginate_rows
-from meshkit_chaos.dashboard.static_export import export_site
-from meshkit_chaos.gate.policy_data_model import Policy
-from meshkit_chaos.history.data_model import OverviewReader, PastScenario
+from meshkit_chaos.dashboard.export import export_site
+from meshkit_chaos.dashboard.nights import find_page_span, iter_page_starts, paginate_rows
+from meshkit_chaos.dashboard.pages.grid import render_all_grid_subpages
+from meshkit_chaos.dashboard.router import PAGES, Site
+from meshkit_chaos.dashboard.sources import GRID_COLUMNS, DashboardSettings, DataSources
+from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.trends.lasting_change_summaries import SCENARIO_RESULTS
+from meshkit_chaos.history.model import OverviewReader, PastScenario
+from meshkit_chaos.history.trends.changes import SCENARIO_RESULTS
 
 SCENARIO_COUNT = 2000
 FAILING_SCENARIO = "module-7-holds-through-a-fault-0007"
@@ -101,7 +101,7 @@ def find_link(page: str, name: str) -> str | None:
 def test_older_and_newer_links_reach_every_night(served: bool) -> None:
     """Each of a hundred nightly runs is on one page, and the links lead there and back."""
     made = make_site(make_nightly_history(100), served=served)
-    path, seen, way = page_url_paths.GRID, [], []
+    path, seen, way = urls.GRID, [], []
     while True:
         page = made.page(path) or ""
         seen += extract_columns(page)
@@ -121,7 +121,7 @@ def test_all_grid_pages_are_rendered_and_linked() -> None:
     names = tuple(f"scenario-{number:03d}" for number in range(60))
     made = make_sources(make_nightly_history(40, names))
     pages = {
-        page_url_paths.GRID: Site(made).page(page_url_paths.GRID) or "",
+        urls.GRID: Site(made).page(urls.GRID) or "",
         **dict(render_all_grid_subpages(made, invocations=40)),
     }
     assert len(pages) >= 4
@@ -136,7 +136,7 @@ def test_all_grid_pages_are_rendered_and_linked() -> None:
 def test_export_includes_older_nights(tmp_path: Path) -> None:
     """The export writes pages for older nightly runs, and the newest page links to them."""
     export_site(make_site(make_nightly_history(35)), tmp_path / "site", progress=lambda _: None)
-    older = find_link((tmp_path / "site" / page_url_paths.GRID).read_text(), "Older runs") or ""
+    older = find_link((tmp_path / "site" / urls.GRID).read_text(), "Older runs") or ""
     assert extract_columns((tmp_path / "site" / older).read_text()) == [f"I{night:04d}" for night in range(GRID_COLUMNS, 35)]
 
 
@@ -144,12 +144,12 @@ def test_server_filters_grid_by_time_and_text() -> None:
     """``?before=`` and ``?q=`` filter across all grid pages. An invalid ``before`` falls back to the newest page."""
     names = tuple(f"scenario-{number:03d}" for number in range(60))
     made = make_site(make_nightly_history(40, names), served=True)
-    assert extract_columns(made.page(page_url_paths.GRID, {"before": str(NOW - 24 * HOUR)}))[0] == "I0001"
-    found = made.page(page_url_paths.GRID, {"q": "scenario-059 pass"}) or ""
+    assert extract_columns(made.page(urls.GRID, {"before": str(NOW - 24 * HOUR)}))[0] == "I0001"
+    found = made.page(urls.GRID, {"q": "scenario-059 pass"}) or ""
     assert re.findall(r'<tr data-search="([\w-]+)', found) == ["scenario-059"]
     assert 'value="scenario-059 pass"' in found
     for senseless in ("-1", "0", "x", "9" * 40, str(2**63)):
-        assert extract_columns(made.page(page_url_paths.GRID, {"before": senseless}))[0] == "I0000"
+        assert extract_columns(made.page(urls.GRID, {"before": senseless}))[0] == "I0000"
     assert made.page("grid/before-0.html") is None
     assert made.page("grid/newest-1.html") is None  # the first page has a different path
     assert made.page("grid/newest-99.html") is None
@@ -158,7 +158,7 @@ def test_server_filters_grid_by_time_and_text() -> None:
 
 def test_filter_without_matches_shows_no_rows() -> None:
     """The page still renders, with a count of zero and the escaped search text."""
-    page = make_site(make_nightly_history(3), served=True).page(page_url_paths.GRID, {"q": "<script>no"}) or ""
+    page = make_site(make_nightly_history(3), served=True).page(urls.GRID, {"q": "<script>no"}) or ""
     assert "<tr data-search" not in page
     assert 'value="&lt;script&gt;no"' in page
     assert "0 of 0 scenarios" in page
@@ -195,10 +195,10 @@ def test_no_page_is_large_with_two_thousand_scenarios(large: CachedReader, serve
     made = make_site(large, served=served)
     pages = [
         *PAGES,
-        page_url_paths.grid_page(None, 40),
-        page_url_paths.invocation_page("I0000"),
-        page_url_paths.scenario_page(FAILING_SCENARIO),
-        page_url_paths.run_page("R0-7-1"),
+        urls.grid_page(None, 40),
+        urls.invocation_page("I0000"),
+        urls.scenario_page(FAILING_SCENARIO),
+        urls.run_page("R0-7-1"),
     ]
     texts = {path: made.page(path) for path in pages}
     # The default page is already by version.
@@ -208,14 +208,14 @@ def test_no_page_is_large_with_two_thousand_scenarios(large: CachedReader, serve
 
 def test_gate_page_stays_small_with_many_scenarios() -> None:
     """The gate page shows the first items and reports how many it omits."""
-    page = Site(make_sources(make_large_history(1), rules=make_policy(POLICY))).page(page_url_paths.GATE) or ""
+    page = Site(make_sources(make_large_history(1), rules=make_policy(POLICY))).page(urls.GATE) or ""
     assert len(page.encode()) < MAX_PAGE_BYTES
     assert "more are not shown" in page
 
 
 def test_large_grid_lists_failures_first(large: CachedReader) -> None:
     """The first page of a grid with two thousand scenarios shows the failures without a filter."""
-    rows = re.findall(r'<tr data-search="([^"]*)', make_site(large).page(page_url_paths.GRID) or "")
+    rows = re.findall(r'<tr data-search="([^"]*)', make_site(large).page(urls.GRID) or "")
     assert len(rows) >= 20
     assert all(" fail" in row for row in rows)
 
@@ -223,7 +223,7 @@ def test_large_grid_lists_failures_first(large: CachedReader) -> None:
 def test_older_links_reach_every_result_of_a_scenario() -> None:
     """The links from a scenario's page reach all its results."""
     made, count = make_sources(make_nightly_history(520)), 520
-    path, seen, way = page_url_paths.scenario_page("leader-killed"), set(), []
+    path, seen, way = urls.scenario_page("leader-killed"), set(), []
     while True:
         page = Site(made).page(path) or ""
         assert len(page) < MAX_PAGE_BYTES
@@ -242,7 +242,7 @@ def test_simultaneous_results_are_not_lost_between_pages() -> None:
     for number in range(450):
         one = make_result("pass", invocation=f"I{number:04d}", hours=2 + 24 * (number // 3))
         held.add(make_invocation([one]), [one])
-    path = page_url_paths.scenario_page("leader-killed")
+    path = urls.scenario_page("leader-killed")
     pages = [make_site(held).page(path) or ""]
     while (more := find_link(pages[-1], "Older results")) is not None:
         pages.append(make_site(held).page(path := urljoin(path, more)) or "")
@@ -256,8 +256,8 @@ def test_older_results_work_for_hostile_scenario_name() -> None:
     name = "a~41.5 <script>alert(1)</script>/..\u202e"
     held = make_nightly_history(SCENARIO_RESULTS + 3, (name,))
     path = urljoin(
-        page_url_paths.scenario_page(name),
-        find_link(make_site(held).page(page_url_paths.scenario_page(name)) or "", "Older results") or "",
+        urls.scenario_page(name),
+        find_link(make_site(held).page(urls.scenario_page(name)) or "", "Older results") or "",
     )
     page = make_site(held).page(path) or ""
     assert f"I{SCENARIO_RESULTS + 2:04d}" in page
@@ -280,7 +280,7 @@ def test_readiness_shows_worst_modules_and_counts_the_rest() -> None:
     several = [make_nightly_result(f"s{number:03d}", 0, modules=(f"m{number:03d}",)) for number in range(400)]
     several[390] = make_result("fail", scenario="s390", invocation="I0000", subject=make_subject(0), modules=("m390",))
     held.add(make_invocation(several), several)
-    page = make_site(held).page(page_url_paths.READINESS) or ""
+    page = make_site(held).page(urls.READINESS) or ""
     assert len(page.encode()) < MAX_PAGE_BYTES
     assert re.findall(r"</svg> (m\d+)", page)[0] == "m390"
     assert "and 280 more, none worse" in page

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 
 from gate_builders import NOW, make_history, make_result, make_run
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.history.scenario_renames import RenamingReader, current_ids
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.history.views.renames import RenamingReader, current_ids
+from meshkit_chaos.verdict.model import VerdictName
 
 MAIN, OLD = ("main", "1.3"), ("release/1.2", "1.2")
 
@@ -42,10 +42,10 @@ def test_the_grid_marks_branch_and_environment() -> None:
     """Column headers show the branch and environment class only if they differ between columns."""
     here = make_branch_result(MAIN, 0, environment_class="lab-1")
     there = make_branch_result(OLD, 1, environment_class="staging")
-    heads = (Site(make_sources([here, there])).page(page_url_paths.GRID) or "").partition("<thead>")[2].partition("</thead>")[0]
+    heads = (Site(make_sources([here, there])).page(urls.GRID) or "").partition("<thead>")[2].partition("</thead>")[0]
     assert all(f">{word}</span>" in heads for word in ("main", "release/1.2", "lab-1", "staging"))
     alike = (
-        (Site(make_sources([here, make_branch_result(MAIN, 1)])).page(page_url_paths.GRID) or "")
+        (Site(make_sources([here, make_branch_result(MAIN, 1)])).page(urls.GRID) or "")
         .partition("<thead>")[2]
         .partition("</thead>")[0]
     )
@@ -61,13 +61,13 @@ def test_renamed_scenario_keeps_its_history() -> None:
         make_branch_result(OLD, 0.5, scenario="shard-lost"),
     ]
     made = make_sources(results)
-    assert re.findall(r'<tr data-search="([\w-]+)', Site(made).page(page_url_paths.GRID) or "") == ["shard-gone"]
+    assert re.findall(r'<tr data-search="([\w-]+)', Site(made).page(urls.GRID) or "") == ["shard-gone"]
     for name in ("shard-gone", "shard-lost"):
-        text = render_page_text(made, page_url_paths.scenario_page(name))
+        text = render_page_text(made, urls.scenario_page(name))
         assert "fails 1 in 2 runs" in text
         assert "release/1.2" in text
     written = dict(Site(made).every())
-    assert {page_url_paths.scenario_page("shard-gone"), page_url_paths.scenario_page("shard-lost")} <= written.keys()
+    assert {urls.scenario_page("shard-gone"), urls.scenario_page("shard-lost")} <= written.keys()
 
 
 def test_rename_chains_are_followed() -> None:

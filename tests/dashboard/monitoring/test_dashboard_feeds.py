@@ -11,18 +11,18 @@ import pytest
 from gate_builders import HOUR, NOW, make_history, make_invocation, make_policy, make_result, make_run
 from test_dashboard_pages import HOSTILE, NIGHTLY_POLICY
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.monitoring.grafana_json_generator import (
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard.export import export_site
+from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
+from meshkit_chaos.dashboard.monitoring.grafana import (
     ALERTS_FILE,
     DASHBOARD_FILE,
     build_grafana_dashboard,
     render_grafana_files,
 )
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.shared.page_url_paths import encode_name
-from meshkit_chaos.dashboard.static_export import export_site
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.dashboard.urls import encode_name
 from meshkit_chaos.history.in_memory import MemoryHistory
 
 

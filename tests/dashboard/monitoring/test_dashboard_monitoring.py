@@ -23,9 +23,9 @@ from postgres_server import run_postgres
 from test_dashboard_feeds import make_status_feeds
 from test_dashboard_pages import HOSTILE, NIGHTLY_POLICY
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.monitoring.grafana_json_generator import build_grafana_dashboard, render_alert_rules
-from meshkit_chaos.history.storage_url_opener import open_history_at
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard.monitoring.grafana import build_grafana_dashboard, render_alert_rules
+from meshkit_chaos.history.opening import open_history_at
 
 pytestmark = [
     pytest.mark.slow,

@@ -4,13 +4,13 @@ import pytest
 from gate_builders import HOUR, NOW, SECOND, make_overrides, make_policy, make_result, make_run
 from page_reading import badge_text, make_sources, page_text
 
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.release_readiness.answers import answer_branches, answer_default_branch
-from meshkit_chaos.history.data_model import RunContext
-from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Receipt
-from meshkit_chaos.notify.failure_signature import Cause
-from meshkit_chaos.notify.sparkline import Message
+from meshkit_chaos.dashboard.answers import answer_branches, answer_default_branch
+from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.history.model import RunContext
+from meshkit_chaos.notify.decisions.causes import Cause
+from meshkit_chaos.notify.messages.content import Message
+from meshkit_chaos.notify.model import Delivery, NotifyAction, Receipt
 
 ALL = "version: 1\nmatch: commit\nrequirements: [{id: all, scenarios: ['*']}]\n"
 SHADOW = ALL.replace("['*']}", "[leader-killed]}, {id: trial, scenarios: [new], mode: shadow}")

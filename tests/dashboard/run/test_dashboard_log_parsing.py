@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshkit_chaos.dashboard.run.log_line_parser import RunClock, parse_log_line, parse_member_log
+from meshkit_chaos.dashboard.pages.run.log_parsing import RunClock, parse_log_line, parse_member_log
 
 SECOND = 10**9
 HOUR = 3600 * SECOND

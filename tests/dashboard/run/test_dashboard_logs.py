@@ -17,20 +17,20 @@ from hypothesis import strategies as st
 from log_builder import write_results_with_logs
 from test_dashboard_xss import XSS_PAYLOADS, PageStructure
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.run.log_volume_chart import MAX_LANES, Lane, draw_log_lanes
-from meshkit_chaos.dashboard.run.member_logs import _distance_to_fault
-from meshkit_chaos.dashboard.shared.evidence_file_downloads import load_download
-from meshkit_chaos.dashboard.static_export import export_site
-from meshkit_chaos.history.archive_extraction import open_stored_results
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.member_log_archives import read_logs, unpack_logs
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.result_overview_queries import DatabaseOverview
-from meshkit_chaos.json_codec import encode
-from meshkit_chaos.report.chart_axes import TimeAxis
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard.downloads import load_download
+from meshkit_chaos.dashboard.export import export_site
+from meshkit_chaos.dashboard.pages.run.log_chart import MAX_LANES, Lane, draw_log_lanes
+from meshkit_chaos.dashboard.pages.run.logs import _distance_to_fault
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.history.files.extraction import open_stored_results
+from meshkit_chaos.history.files.logs import read_logs, unpack_logs
+from meshkit_chaos.history.index.overview import DatabaseOverview
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.history.store import History
+from meshkit_chaos.report.charts.axes import TimeAxis
+from meshkit_chaos.slo.json_codec import encode
 
 MAX_PAGE_BYTES = 300_000
 QUARTER_SECOND = 10**9 // 4

@@ -7,15 +7,15 @@ from collections.abc import Sequence
 
 from gate_builders import NOW, SECOND, make_history, make_policy, make_result, make_run
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.scenario.gate_statistical_power import estimate_gate_power
-from meshkit_chaos.dashboard.scenario.result_rows import build_result_rows, describe_repeats
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.history.data_model import PastScenario
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.trends.display_formats import group_by_branch
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.pages.scenario.gate_power import estimate_gate_power
+from meshkit_chaos.dashboard.pages.scenario.result_rows import build_result_rows, describe_repeats
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.history.trends.formats import group_by_branch
+from meshkit_chaos.verdict.model import VerdictName
 
 MAIN = {"version": "1.1", "branch": "main"}
 RELEASE = {"version": "1.0", "branch": "release/1.0"}
@@ -58,7 +58,7 @@ def render_scenario_html(results: Sequence[PastScenario]) -> str:
     made_of = DataSources(
         reader=make_history(*results), settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)
     )
-    return Site(made_of).page(page_url_paths.scenario_page("leader-killed")) or ""
+    return Site(made_of).page(urls.scenario_page("leader-killed")) or ""
 
 
 def test_failure_rates_are_not_pooled_across_branches() -> None:

@@ -11,26 +11,26 @@ import pytest
 from gate_builders import HOUR, NOW, SECOND, make_history, make_overrides, make_policy, make_result, make_run
 from msgspec import structs
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.scenario.gate_statistical_power import estimate_gate_power
-from meshkit_chaos.dashboard.scenario.override_and_notification_events import MAX_EVENTS, collect_scenario_events
-from meshkit_chaos.dashboard.scenario.recovery_times_per_release import summarize_release_times
-from meshkit_chaos.dashboard.scenario.result_rows import build_result_rows, describe_repeats
-from meshkit_chaos.dashboard.scenario.trend_chart import EventMark, TimedRun, collect_timed_runs, draw_trend_chart
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
-from meshkit_chaos.history.data_model import PastRun, PastScenario
-from meshkit_chaos.json_codec import encode
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.trends.display_formats import build_compare_url, format_failure_rate
-from meshkit_chaos.trends.lasting_change_summaries import (
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.pages.scenario.events import MAX_EVENTS, collect_scenario_events
+from meshkit_chaos.dashboard.pages.scenario.gate_power import estimate_gate_power
+from meshkit_chaos.dashboard.pages.scenario.releases import summarize_release_times
+from meshkit_chaos.dashboard.pages.scenario.result_rows import build_result_rows, describe_repeats
+from meshkit_chaos.dashboard.pages.scenario.trend_chart import EventMark, TimedRun, collect_timed_runs, draw_trend_chart
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.gate.log.audit import GENESIS_HASH, LogEntry, seal_entry
+from meshkit_chaos.history.model import PastRun, PastScenario
+from meshkit_chaos.history.trends.changes import (
     RunWithResult,
     describe_suspects,
     find_lasting_changes,
     runs_oldest_first,
 )
+from meshkit_chaos.history.trends.formats import build_compare_url, format_failure_rate
+from meshkit_chaos.slo.json_codec import encode
+from meshkit_chaos.verdict.model import VerdictName
 
 COMPARE_URL = "https://forge/c/{last}...{first}"
 WITH_REGRESSION = b"""version: 1
@@ -65,7 +65,7 @@ def render_scenario_page(results: Sequence[PastScenario], **changes: Any) -> str
         project="mesh", compare=COMPARE_URL, policy=changes.pop("rules", None), served=changes.pop("served", False)
     )
     made_of = DataSources(reader=make_history(*results), settings=settings, clock=ManualClock(wall_ns=NOW), **changes)
-    return Site(made_of).page(page_url_paths.scenario_page("leader-killed")) or ""
+    return Site(made_of).page(urls.scenario_page("leader-killed")) or ""
 
 
 def extract_main_text(page: str) -> str:
@@ -399,7 +399,7 @@ def test_scenario_and_readiness_pages_name_same_suspects() -> None:
         settings=DashboardSettings(project="mesh", compare=COMPARE_URL),
         clock=ManualClock(wall_ns=NOW),
     )
-    first = Site(made_of).page(page_url_paths.READINESS) or ""
+    first = Site(made_of).page(urls.READINESS) or ""
     for text in (extract_main_text(scenario_html), extract_main_text(first)):
         assert "Change: has failed" in text
         assert re.search(r"last good\s+c038aaa", text)

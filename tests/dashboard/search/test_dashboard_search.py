@@ -7,18 +7,18 @@ import re
 import pytest
 from gate_builders import NOW, make_history, make_overrides, make_result, make_run
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.search.page import MAX_MATCHES, VISIBLE_ENTRIES, build_search_page
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.gate.audit_log import GENESIS_HASH, LogEntry, seal_entry
-from meshkit_chaos.gate.override_data_model import Overrides
-from meshkit_chaos.history.data_model import PastScenario
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.pages.search import MAX_MATCHES, VISIBLE_ENTRIES, build_search_page
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources, GateFiles
+from meshkit_chaos.gate.log.audit import GENESIS_HASH, LogEntry, seal_entry
+from meshkit_chaos.gate.overrides.model import Overrides
 from meshkit_chaos.history.in_memory import MemoryHistory
-from meshkit_chaos.json_codec import encode
-from meshkit_chaos.notify.delivery_types import Delivery, NotifyAction, Receipt
-from meshkit_chaos.notify.sparkline import Message
+from meshkit_chaos.history.model import PastScenario
+from meshkit_chaos.notify.messages.content import Message
+from meshkit_chaos.notify.model import Delivery, NotifyAction, Receipt
+from meshkit_chaos.slo.json_codec import encode
 
 
 def make_ticket_delivery(url: str = "https://forge/issues/7") -> Delivery:
@@ -54,7 +54,7 @@ RESULT = make_result(
 def search_links(question: str) -> list[str]:
     """Run a search and return the link targets of its results."""
     page = make_site(make_history(RESULT, make_result("pass", scenario="other", invocation="I2")), served=True).page(
-        page_url_paths.SEARCH, {"q": question}
+        urls.SEARCH, {"q": question}
     )
     return re.findall(r'<li data-search><a href="([^"]+)"', page or "")
 
@@ -81,13 +81,13 @@ def test_search_finds_every_kind_of_entry(question: str, href: str) -> None:
 def test_all_search_terms_must_match() -> None:
     """An entry that matches only some terms is not found, and the page reports that nothing matches."""
     assert search_links("leader-killed nonsense") == []
-    page = make_site(make_history(RESULT), served=True).page(page_url_paths.SEARCH, {"q": "nonsense"}) or ""
+    page = make_site(make_history(RESULT), served=True).page(urls.SEARCH, {"q": "nonsense"}) or ""
     assert "nothing matches all of these words" in page
 
 
 def test_export_lists_whole_search_index() -> None:
     """An exported search page holds the whole index and needs no server, so its form has no action."""
-    page = make_site(make_history(RESULT)).page(page_url_paths.SEARCH) or ""
+    page = make_site(make_history(RESULT)).page(urls.SEARCH) or ""
     assert len(re.findall("<li data-search>", page)) == 6
     assert "action=" not in page.partition("<main")[2].partition("<script")[0]
 
@@ -105,33 +105,31 @@ def test_search_index_is_limited_in_size() -> None:
         )
         for number in range(4000)
     ]
-    page = make_site(make_history(*many)).page(page_url_paths.SEARCH) or ""
+    page = make_site(make_history(*many)).page(urls.SEARCH) or ""
     assert len(page.encode()) < 300_000
     shown = len(re.findall(r'<a href="scenario/', page))
     assert f"{4000 - shown} more scenarios are not listed" in page
-    asked = make_site(make_history(*many), served=True).page(page_url_paths.SEARCH, {"q": "scenario-03999"}) or ""
+    asked = make_site(make_history(*many), served=True).page(urls.SEARCH, {"q": "scenario-03999"}) or ""
     assert 'href="scenario/scenario-03999.html"' in asked
 
 
 def test_matches_per_group_are_limited() -> None:
     """A term that matches everything returns a limited number per group and counts the rest."""
     known: list[PastScenario] = [make_result("pass", scenario=f"s{number}") for number in range(MAX_MATCHES + 5)]
-    group = build_search_page(known, (), (), (), query="about", page_path=page_url_paths.SEARCH).groups[0]
+    group = build_search_page(known, (), (), (), query="about", page_path=urls.SEARCH).groups[0]
     assert (len(group.entries), group.left) == (MAX_MATCHES, 5)
 
 
 def test_non_http_ticket_url_links_to_deliveries() -> None:
     """A ticket URL from an external server is used only if it is HTTP."""
-    page = build_search_page(
-        (), (), (), (make_ticket_delivery("javascript:alert(1)"),), query="", page_path=page_url_paths.SEARCH
-    )
+    page = build_search_page((), (), (), (make_ticket_delivery("javascript:alert(1)"),), query="", page_path=urls.SEARCH)
     assert [one.href for group in page.groups for one in group.entries] == ["deliveries.html"]
 
 
 def test_an_empty_history_says_what_to_do() -> None:
     """With an empty history, the search page names the command that imports results."""
     held = Site(DataSources(reader=MemoryHistory(), settings=DashboardSettings(project="mesh"), clock=ManualClock(wall_ns=NOW)))
-    assert "history import" in (held.page(page_url_paths.SEARCH) or "")
+    assert "history import" in (held.page(urls.SEARCH) or "")
 
 
 OVERRIDES_YAML = """version: 1
@@ -161,7 +159,7 @@ def render_search_with_override(question: str | None, log: bytes | None = None, 
     files = GateFiles(overrides=lambda: make_overrides(accepted) if accepted else Overrides(), log=lambda: log)
     settings = DashboardSettings(project="mesh", served=question is not None)
     made_of = DataSources(reader=make_history(RESULT), settings=settings, clock=ManualClock(wall_ns=NOW), gate_files=files)
-    return Site(made_of).page(page_url_paths.SEARCH, {"q": question} if question is not None else {}) or ""
+    return Site(made_of).page(urls.SEARCH, {"q": question} if question is not None else {}) or ""
 
 
 def extract_result_links(page: str) -> list[str]:
@@ -218,7 +216,7 @@ def test_search_result_anchors_exist_on_gate_page() -> None:
     made_of = DataSources(
         reader=make_history(RESULT), settings=DashboardSettings(project="m"), clock=ManualClock(wall_ns=NOW), gate_files=files
     )
-    page = Site(made_of).page(page_url_paths.GATE) or ""
+    page = Site(made_of).page(urls.GATE) or ""
     for link in extract_result_links(render_search_with_override("MESH-214", build_gate_log(make_decision_entry(used=True)))):
         _, _, anchor = link.partition("#")
         assert f'id="{anchor}"' in page or "scenario/" in link
@@ -227,13 +225,11 @@ def test_search_result_anchors_exist_on_gate_page() -> None:
 def test_large_result_group_is_collapsed() -> None:
     """Entries beyond the first dozen of a group are collapsed, so that every group stays in view."""
     many = [make_result("pass", scenario=f"s{number:02}", invocation=f"I{number}", runs=()) for number in range(40)]
-    page = make_site(make_history(*many), served=True).page(page_url_paths.SEARCH, {"q": "about"}) or ""
+    page = make_site(make_history(*many), served=True).page(urls.SEARCH, {"q": "about"}) or ""
     group = page.partition("<h2>scenarios</h2>")[2].partition("</section>")[0]
     shown, _, behind = group.partition("<details data-more>")
     assert shown.count("<li data-search>") == VISIBLE_ENTRIES
     assert behind.startswith("<summary>28 more</summary>")
     assert behind.count("<li data-search>") == 28
-    one_more = build_search_page(
-        many[: VISIBLE_ENTRIES + 1], (), (), (), query="about", page_path=page_url_paths.SEARCH
-    ).groups[0]
+    one_more = build_search_page(many[: VISIBLE_ENTRIES + 1], (), (), (), query="about", page_path=urls.SEARCH).groups[0]
     assert not one_more.behind

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 from gate_builders import NOW, make_history, make_result
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources
-from meshkit_chaos.dashboard.server.json_api_endpoints import (
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.dashboard.server.api import (
     API_ROOT,
     DEFAULT_ITEMS,
     ENDPOINTS,
@@ -19,8 +19,8 @@ from meshkit_chaos.dashboard.server.json_api_endpoints import (
     build_openapi_document,
     call_endpoint,
 )
-from meshkit_chaos.errors import UsageError
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources
+from meshkit_chaos.slo.json_codec import encode
 
 SCENARIOS = 250
 PATH = f"{API_ROOT}/invocations/{{invocation}}"

@@ -10,11 +10,11 @@ import pytest
 from dashboard_server import Client, serve_history
 from history_builder import START, TWO_SCENARIOS, evidence_of, make_variant, write_results_dir
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.result_import_and_storage import History
-from meshkit_chaos.history.storage_url_opener import open_history_at
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.history.opening import open_history_at
+from meshkit_chaos.history.store import History
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 READERS = 200

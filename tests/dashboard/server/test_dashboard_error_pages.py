@@ -10,10 +10,10 @@ import pytest
 from dashboard_server import Client, serve_components
 from gate_builders import NOW, make_history, make_policy, make_result
 
-from meshkit_chaos.clock import ManualClock
-from meshkit_chaos.dashboard.data_source_assembly import LiveSources
-from meshkit_chaos.dashboard.data_sources import DashboardSettings, DataSources, GateFiles
-from meshkit_chaos.errors import HistoryProblem
+from meshkit_chaos.base.clock import ManualClock
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.dashboard.live_sources import LiveSources
+from meshkit_chaos.dashboard.sources import DashboardSettings, DataSources, GateFiles
 
 HOSTILE = "<script>alert(1)</script>"
 BROWSER_HEADERS = {"Accept": "text/html,application/xhtml+xml,*/*;q=0.8"}

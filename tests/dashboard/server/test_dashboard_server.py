@@ -16,10 +16,10 @@ from dashboard_server import Client, serve_history
 from history_builder import TWO_SCENARIOS, evidence_of, make_variant, open_test_history, write_results_dir
 from jsonschema import Draft202012Validator
 
-from meshkit_chaos.errors import HistoryProblem
-from meshkit_chaos.history.data_model import ResultQuery
-from meshkit_chaos.history.evidence_archives import unpack_bundle
-from meshkit_chaos.history.result_import_and_storage import History
+from meshkit_chaos.base.errors import HistoryProblem
+from meshkit_chaos.history.files.bundles import unpack_bundle
+from meshkit_chaos.history.model import ResultQuery
+from meshkit_chaos.history.store import History
 
 PAGES = ("/", "/grid.html", "/coverage.html", "/compare.html", "/gate.html", "/deliveries.html", "/binaries.html")
 
@@ -258,8 +258,8 @@ def read_initial_events(stream: object) -> Iterator[tuple[str, str]]:
 
 def test_watcher_follows_a_run_to_its_end(held: History, tmp_path: Path) -> None:
     """Appended lines are reported once, an incomplete line waits for its remainder, and a finished run is no longer listed."""
-    from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # only here
-    from meshkit_chaos.dashboard.shared.runs_in_progress import JournalFollower, RunWatcher  # noqa: PLC0415  # as above
+    from meshkit_chaos.base.clock import SystemClock  # noqa: PLC0415  # only here
+    from meshkit_chaos.dashboard.live_runs import JournalFollower, RunWatcher  # noqa: PLC0415  # as above
 
     out = write_results_dir(evidence_of(TWO_SCENARIOS), tmp_path / "out")
     journal = out / "runs/leader-killed/001/journal.jsonl"
@@ -281,8 +281,8 @@ def test_watcher_follows_a_run_to_its_end(held: History, tmp_path: Path) -> None
 
 def test_watcher_follows_no_symlinks(tmp_path: Path) -> None:
     """Symlinks and pipes are skipped, and a file that is not a journal is reported as unreadable."""
-    from meshkit_chaos.clock import SystemClock  # noqa: PLC0415  # only here
-    from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher  # noqa: PLC0415  # as above
+    from meshkit_chaos.base.clock import SystemClock  # noqa: PLC0415  # only here
+    from meshkit_chaos.dashboard.live_runs import RunWatcher  # noqa: PLC0415  # as above
 
     elsewhere = write_results_dir(evidence_of(TWO_SCENARIOS), tmp_path / "elsewhere" / "out")
     results = tmp_path / "results"

@@ -2,11 +2,11 @@
 
 from msgspec import structs
 
-from meshkit_chaos.json_codec import to_plain_data
-from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import EnvironmentText, KindFileFormat
-from meshkit_chaos.scenario.yaml_to_model.environment_members import build_members, lint_members
-from meshkit_chaos.yaml_loading.field_types import Line, optional_key
-from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
+from meshkit_chaos.scenario.builders.members import build_members, lint_members
+from meshkit_chaos.scenario.schema.environment import EnvironmentText, KindFileFormat
+from meshkit_chaos.scenario.yaml.bindings import build_value
+from meshkit_chaos.scenario.yaml.field_types import Line, optional_key
+from meshkit_chaos.slo.json_codec import to_plain_data
 
 from .kind import ThreadSettings
 

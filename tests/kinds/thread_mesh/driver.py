@@ -6,14 +6,14 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx2
 
-from meshkit_chaos.clock import boot_id
+from meshkit_chaos.base.clock import boot_id
 from meshkit_chaos.environments.kinds.driver import Driver
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
+from meshkit_chaos.environments.secrets.resolution import Secrets
+from meshkit_chaos.environments.state import EnvironmentState, save_state
 from meshkit_chaos.faults import Kill, MemberState
 from meshkit_chaos.plan import capabilities_of
-from meshkit_chaos.run_journal.events import MemberUp
 from meshkit_chaos.slo import CheckResult
+from meshkit_chaos.verdict.journal.events import MemberUp
 
 from .kind import ThreadSettings
 

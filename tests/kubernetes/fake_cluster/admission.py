@@ -10,7 +10,7 @@ from msgspec import Meta, Struct
 
 from fake_cluster.cluster_settings import ClusterBehaviour
 from fake_cluster.object_store import StatusFailure
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, KubeObject, dig
 
 _NUMBER: Final = r"[0-9]+(\.[0-9]+)?"
 _DURATION: Final = rf"{_NUMBER}(ns|us|ms|s|m|h)"

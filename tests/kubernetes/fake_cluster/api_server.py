@@ -11,9 +11,9 @@ from typing import Final
 from fake_cluster.admission import check_admission
 from fake_cluster.http_exchange import ApiExchange
 from fake_cluster.object_store import ObjectStore, StatusFailure
-from meshkit_chaos.environments.kinds.kubernetes.client import api_resource_types
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import ApiResource, KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import AccessRight
+from meshkit_chaos.environments.kinds.kubernetes.checks.needs import AccessRight
+from meshkit_chaos.environments.kinds.kubernetes.client import resources
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import ApiResource, KubeObject, dig
 
 _PATH: Final = re.compile(
     r"/(?:api/|apis/(?P<group>[^/]+)/)(?P<version>[^/]+)(?:/namespaces/(?P<namespace>[^/]+)(?=/))?"
@@ -27,8 +27,8 @@ _STORED_ONLY_KINDS: Final = {
     "admissionregistration.k8s.io/v1": ("ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"),
 }
 _RESOURCES: Final = (
-    *(one for one in vars(api_resource_types).values() if isinstance(one, ApiResource)),
-    *api_resource_types.WORKLOADS.values(),
+    *(one for one in vars(resources).values() if isinstance(one, ApiResource)),
+    *resources.WORKLOADS.values(),
     *(
         ApiResource(version, kind, re.sub("y$", "ie", kind.lower()) + "s")
         for version, kinds in _STORED_ONLY_KINDS.items()
@@ -91,8 +91,8 @@ class FakeApiServer:
     def _served_resources(self, version: str) -> dict[str, ApiResource]:
         """Return the resource types that the fake cluster serves for an API version, by plural name."""
         installed = {
-            api_resource_types.POD_CHAOS.version: self._behaviour.chaos_mesh != "absent",
-            api_resource_types.POD_METRICS.version: False,
+            resources.POD_CHAOS.version: self._behaviour.chaos_mesh != "absent",
+            resources.POD_METRICS.version: False,
         }
         return {
             resource.plural: resource for resource in _RESOURCES if resource.version == version and installed.get(version, True)
@@ -104,7 +104,7 @@ class FakeApiServer:
         if namespace and obj["metadata"].setdefault("namespace", namespace) != namespace:
             raise StatusFailure(400, "BadRequest", "the namespace of the object does not match that of the request")
         check_admission(obj, self._behaviour)
-        if obj["kind"] == api_resource_types.ACCESS_REVIEWS.kind:
+        if obj["kind"] == resources.ACCESS_REVIEWS.kind:
             return {**obj, "status": {"allowed": True}}
         return obj if "dryRun" in exchange.query else self._objects.create(obj)
 

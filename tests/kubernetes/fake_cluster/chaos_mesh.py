@@ -10,7 +10,7 @@ import math
 
 from fake_cluster.kubelet_and_controllers import FOREVER, PAUSE_IMAGE, FakeNode
 from fake_cluster.object_store import ObjectStore, owned_by
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     POD_NETWORKS,
     KubeObject,
     dig,

@@ -15,8 +15,8 @@ from fake_cluster.chaos_mesh import FakeChaosMesh
 from fake_cluster.cluster_settings import ClusterBehaviour
 from fake_cluster.kubelet_and_controllers import FakeNode, first_container_status
 from fake_cluster.object_store import ObjectStore
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NAMESPACES, KubeObject, dig, name_of
-from meshkit_chaos.environments.kinds.kubernetes.run_namespace import NAMESPACE_PREFIX
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import NAMESPACES, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.namespace import NAMESPACE_PREFIX
 from meshkit_chaos.environments.protocol import Environment
 
 

@@ -8,8 +8,8 @@ from email.utils import formatdate
 from http import HTTPStatus
 from urllib.parse import parse_qsl, urlsplit
 
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject
-from meshkit_chaos.network.namespace_control_client import Streams
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject
+from meshkit_chaos.environments.network.isolated.client import Streams
 
 
 class ApiExchange:

@@ -12,7 +12,8 @@ import secrets
 from typing import Final
 
 from fake_cluster.object_store import ObjectStore, owned_by
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     PODS,
     KubeObject,
     dig,
@@ -20,7 +21,6 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
     name_of,
 )
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import Kill, Start, Stop
 from meshkit_chaos.slo import Duration
 

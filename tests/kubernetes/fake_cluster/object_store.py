@@ -10,8 +10,8 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from fake_cluster.cluster_settings import ClusterBehaviour
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig, format_timestamp, name_of
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, dig, format_timestamp, name_of
 
 
 class StatusFailure(Exception):

@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import yaml
 
-from meshkit_chaos.authoring.from_compose.service_layout import Layout
+from meshkit_chaos.authoring.from_compose.layout import Layout
 from meshkit_chaos.authoring.from_compose.services import Service, UserProject
-from meshkit_chaos.environments.kinds.compose.containers import to_member_name
+from meshkit_chaos.environments.kinds.compose.engine.containers import to_member_name
 
 ENVIRONMENT_FILE: Final = "chaos-environment.yaml"
 _PLAIN_TEXT: Final = re.compile(r"([A-Za-z]|\.\./|\d+s$)[\w./-]*")

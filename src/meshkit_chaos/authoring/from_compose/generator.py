@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, format_environment
+from meshkit_chaos.authoring.from_compose.layout import guess_layout, server_of
 from meshkit_chaos.authoring.from_compose.pack_adaptation import ADAPTERS, add_pack
-from meshkit_chaos.authoring.from_compose.service_layout import guess_layout, server_of
 from meshkit_chaos.authoring.from_compose.services import Service, read_project
-from meshkit_chaos.authoring.from_compose.starter_file import add_starter_scenarios
-from meshkit_chaos.authoring.scenario_pack_lookup import Pack
-from meshkit_chaos.errors import UsageError
+from meshkit_chaos.authoring.from_compose.starter_scenarios import add_starter_scenarios
+from meshkit_chaos.authoring.packs import Pack
+from meshkit_chaos.base.errors import UsageError
 
 
 def generate_files(compose_files: Sequence[Path], folder: Path, *, pack: Pack | None, members: Sequence[str]) -> Draft:

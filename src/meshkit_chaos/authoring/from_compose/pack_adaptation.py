@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft
-from meshkit_chaos.authoring.from_compose.service_layout import (
+from meshkit_chaos.authoring.from_compose.layout import (
     CREATES_REDIS_CLUSTER,
     SERVERS,
     container_names,
@@ -18,10 +18,10 @@ from meshkit_chaos.authoring.from_compose.service_layout import (
     server_of,
 )
 from meshkit_chaos.authoring.from_compose.services import Service
-from meshkit_chaos.authoring.scenario_pack_lookup import Pack
-from meshkit_chaos.errors import UsageError
-from meshkit_chaos.input_files import SCENARIOS
-from meshkit_chaos.redaction.encodings import MIN_SECRET_LENGTH
+from meshkit_chaos.authoring.packs import Pack
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.base.redaction.encodings import MIN_SECRET_LENGTH
+from meshkit_chaos.scenario.input_files import SCENARIOS
 
 _PACK_SIZE: Final = 3
 """The number of members, or of Redis Cluster masters, that the packs' scenarios are written for."""

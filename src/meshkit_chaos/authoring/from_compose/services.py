@@ -14,10 +14,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from meshkit_chaos.environments.kinds.compose.containers import to_member_name
-from meshkit_chaos.environments.kinds.compose.credentials import parse_duration, replica_count
-from meshkit_chaos.environments.kinds.compose.engine_client import find_compose
-from meshkit_chaos.errors import EnvironmentProblem, UsageError
+from meshkit_chaos.base.errors import EnvironmentProblem, UsageError
+from meshkit_chaos.environments.kinds.compose.engine.client import find_compose
+from meshkit_chaos.environments.kinds.compose.engine.containers import to_member_name
+from meshkit_chaos.environments.kinds.compose.project.model import parse_duration, replica_count
 
 _CONFIG_SUFFIXES: Final = (".conf", ".cfg", ".yml", ".yaml", ".properties", ".sh")
 _MAX_CONFIG_CHARACTERS: Final = 256 * 1024

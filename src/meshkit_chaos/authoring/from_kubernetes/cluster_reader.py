@@ -14,9 +14,16 @@ from typing import Final
 import yaml
 
 from meshkit_chaos.authoring.from_compose.services import Service
-from meshkit_chaos.clock import SystemClock
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import CannotRun, UsageError
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import (
+    SERVICE_ACCOUNT_DIR,
+    KubeContext,
+    kubeconfig_paths,
+    load_context,
+)
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     SERVICES,
     WORKLOADS,
     ApiResource,
@@ -24,15 +31,8 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
     dig,
     name_of,
 )
-from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import (
-    SERVICE_ACCOUNT_DIR,
-    KubeContext,
-    kubeconfig_paths,
-    load_context,
-)
-from meshkit_chaos.errors import CannotRun, UsageError
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import CONTEXT_VARIABLE, invalid_namespace_reason
-from meshkit_chaos.yaml_loading.field_types import IDENTIFIER
+from meshkit_chaos.scenario.yaml.field_types import IDENTIFIER
 
 _CONFIG_MAPS: Final = ApiResource("v1", "ConfigMap", "configmaps")
 _KINDS: Final = {"sts": "statefulset", "deploy": "deployment"} | {

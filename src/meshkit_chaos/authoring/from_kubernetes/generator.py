@@ -10,17 +10,17 @@ from typing import Final
 
 from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, format_keys
 from meshkit_chaos.authoring.from_compose.generator import find_fitting_packs
+from meshkit_chaos.authoring.from_compose.layout import Layout, is_tool, server_of
 from meshkit_chaos.authoring.from_compose.pack_adaptation import ADAPTERS, rewrite
-from meshkit_chaos.authoring.from_compose.service_layout import Layout, is_tool, server_of
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Container, Snapshot, read_containers, reference_of
 from meshkit_chaos.authoring.from_kubernetes.pack_adaptation import PACKS, adapt_pack
 from meshkit_chaos.authoring.from_kubernetes.starter_scenarios import add_starter_scenarios
-from meshkit_chaos.authoring.scenario_pack_lookup import Pack
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig, name_of
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import default_container
-from meshkit_chaos.errors import UsageError
-from meshkit_chaos.input_files import SCENARIOS
-from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBERS
+from meshkit_chaos.authoring.packs import Pack
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import default_container
+from meshkit_chaos.scenario.input_files import SCENARIOS
+from meshkit_chaos.scenario.schema.environment import MAX_MEMBERS
 
 _HEADER: Final = "# The pods of your workload. `meshkit-chaos init --from` guessed these values, so check them.\n"
 _READY_S: Final = 90

@@ -9,13 +9,13 @@ from typing import Final
 import yaml
 
 from meshkit_chaos.authoring.from_compose.draft import Draft
+from meshkit_chaos.authoring.from_compose.layout import server_of
 from meshkit_chaos.authoring.from_compose.pack_adaptation import add_pack, add_pack_files, rewrite
-from meshkit_chaos.authoring.from_compose.service_layout import server_of
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Container, Snapshot, reference_of
 from meshkit_chaos.authoring.from_kubernetes.starter_scenarios import find_metrics
-from meshkit_chaos.authoring.scenario_pack_lookup import Pack
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
-from meshkit_chaos.errors import UsageError
+from meshkit_chaos.authoring.packs import Pack
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import dig
 
 PACKS: Final = ("etcd", "meshkit", "nats", "patroni", "redis-sentinel", "zookeeper")
 _SCENARIO: Final = r"\n^  - id: (\S+)\n(?:    .*\n)+"

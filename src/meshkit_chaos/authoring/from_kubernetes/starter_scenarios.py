@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from meshkit_chaos.authoring.from_compose.draft import Draft, format_flow
-from meshkit_chaos.authoring.from_compose.starter_file import add_scenario_file, find_port
+from meshkit_chaos.authoring.from_compose.starter_scenarios import add_scenario_file, find_port
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Container, Snapshot, reference_of
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig, name_of
-from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import readiness_lag_s, readiness_probes
-from meshkit_chaos.environments.kinds.kubernetes.service_connections import cluster_addresses, find_routing_preference
-from meshkit_chaos.errors import UsageError
-from meshkit_chaos.input_files import SCENARIOS
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.pods.services import cluster_addresses, find_routing_preference
+from meshkit_chaos.environments.kinds.kubernetes.pods.timing import readiness_lag_s, readiness_probes
+from meshkit_chaos.scenario.input_files import SCENARIOS
 
 _ADDRESS: Final = "${member.host}:${member.port.main}"
 _RECOVER_S: Final = 30

@@ -10,15 +10,15 @@ from typing import Final, Literal
 
 from markupsafe import Markup, escape
 
-from meshkit_chaos.dashboard.monitoring.latest_result_per_scenario import Latest
-from meshkit_chaos.dashboard.release_readiness.answers import Answer, Row
-from meshkit_chaos.gate.nightly_due_times import CLOCK_TOLERANCE
-from meshkit_chaos.judge.verdict_and_finding_types import VerdictName
-from meshkit_chaos.report.shared_labels_and_formats import VERDICT_LABELS, VERDICT_SYMBOLS
-from meshkit_chaos.report.text_escaping import one_line, truncate
+from meshkit_chaos.base.escaping import one_line, truncate
+from meshkit_chaos.base.formatting import format_lower_bound, format_upper_bound
+from meshkit_chaos.dashboard.answers import Answer, Row
+from meshkit_chaos.dashboard.latest import Latest
+from meshkit_chaos.gate.policy.nightly import CLOCK_TOLERANCE
+from meshkit_chaos.history.trends.formats import format_day
+from meshkit_chaos.report.labels import VERDICT_LABELS, VERDICT_SYMBOLS
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.text_formatting import format_lower_bound, format_upper_bound
-from meshkit_chaos.trends.display_formats import format_day
+from meshkit_chaos.verdict.model import VerdictName
 
 CONTENT_TYPE: Final = "image/svg+xml"
 UNKNOWN: Final = "unknown"

@@ -27,12 +27,15 @@ from starlette.responses import PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from meshkit_chaos.dashboard.data_source_assembly import LiveSources
-from meshkit_chaos.dashboard.data_sources import DataSources
-from meshkit_chaos.dashboard.monitoring import badges, prometheus_exposition
-from meshkit_chaos.dashboard.monitoring.metrics_and_badge_provider import StatusFeeds
-from meshkit_chaos.dashboard.page_router import Site
-from meshkit_chaos.dashboard.server.json_api_endpoints import (
+from meshkit_chaos.base.errors import ChaosError, UsageError
+from meshkit_chaos.dashboard import urls
+from meshkit_chaos.dashboard.live_runs import RunWatcher, format_server_sent_events
+from meshkit_chaos.dashboard.live_sources import LiveSources
+from meshkit_chaos.dashboard.monitoring import badges, metrics
+from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
+from meshkit_chaos.dashboard.rendering import content_security_policy
+from meshkit_chaos.dashboard.router import Site
+from meshkit_chaos.dashboard.server.api import (
     API_ROOT,
     ENDPOINTS,
     OPENAPI_PATH,
@@ -42,11 +45,8 @@ from meshkit_chaos.dashboard.server.json_api_endpoints import (
     build_openapi_document,
     call_endpoint,
 )
-from meshkit_chaos.dashboard.shared import page_url_paths
-from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher, format_server_sent_events
-from meshkit_chaos.dashboard.shared.template_renderer import content_security_policy
-from meshkit_chaos.errors import ChaosError, UsageError
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.dashboard.sources import DataSources
+from meshkit_chaos.slo.json_codec import encode
 
 LOOPBACK_HOSTS: Final = frozenset({"localhost", "127.0.0.1", "[::1]"})
 HEADERS: Final = {
@@ -125,9 +125,7 @@ def create_app(components: ServerComponents) -> Starlette:
         Route("/api/{path:path}", _wrap_handler(components, limits, lambda *_: None), methods=["GET"]),
     ]
     if components.watch is not None:
-        routes.append(
-            Route(f"/{page_url_paths.LIVE_STREAM}", partial(_handle_live_stream, components.watch, limits), methods=["GET"])
-        )
+        routes.append(Route(f"/{urls.LIVE_STREAM}", partial(_handle_live_stream, components.watch, limits), methods=["GET"]))
     return Starlette(
         routes=[*routes, Route("/{path:path}", _wrap_handler(components, limits, _handle_page), methods=["GET"])],
         exception_handlers={
@@ -141,7 +139,7 @@ def create_app(components: ServerComponents) -> Starlette:
 
 def _handle_page(sources: DataSources, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent | None:
     """Respond with the HTML page at the requested path, or return None if it does not exist."""
-    text = Site(sources).page(path_params["path"] or page_url_paths.READINESS, query)
+    text = Site(sources).page(path_params["path"] or urls.READINESS, query)
     return None if text is None else ResponseContent(body=text.encode(), kind="text/html; charset=utf-8", policy=_page_csp())
 
 
@@ -153,7 +151,7 @@ def _page_csp() -> str:
 def _handle_metrics(sources: DataSources, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent:
     """Respond with the metrics in the Prometheus text format."""
     del path_params, query
-    return ResponseContent(body=StatusFeeds(sources).metrics().encode(), kind=prometheus_exposition.CONTENT_TYPE)
+    return ResponseContent(body=StatusFeeds(sources).metrics().encode(), kind=metrics.CONTENT_TYPE)
 
 
 def _handle_badge(sources: DataSources, path_params: Mapping[str, str], query: Mapping[str, str]) -> ResponseContent | None:

@@ -12,17 +12,17 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.dashboard.data_source_assembly import LiveSources, build_sources, fingerprint_inputs, preload_msgspec_types
-from meshkit_chaos.dashboard.release_readiness.answers import answer_branches
-from meshkit_chaos.dashboard.shared.runs_in_progress import RunWatcher
-from meshkit_chaos.errors import CannotRun, ChaosError
-from meshkit_chaos.history.storage_url_opener import open_project_history
-from meshkit_chaos.logs import logger
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import CannotRun, ChaosError
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.dashboard.answers import answer_branches
+from meshkit_chaos.dashboard.live_runs import RunWatcher
+from meshkit_chaos.dashboard.live_sources import LiveSources, build_sources, fingerprint_inputs, preload_msgspec_types
+from meshkit_chaos.history.opening import open_project_history
 
 if TYPE_CHECKING:
     from meshkit_chaos.dashboard.server.app import ServerComponents
-    from meshkit_chaos.history.result_import_and_storage import History
+    from meshkit_chaos.history.store import History
 
 GC_THRESHOLDS: Final = (100_000, 50, 100)
 """The garbage collector's thresholds.

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Protocol
 
-from meshkit_chaos.environments.process_lookup_by_marker import (
+from meshkit_chaos.environments.commands.processes import (
     MarkedProcess,
     parent_pid,
     read_argv,

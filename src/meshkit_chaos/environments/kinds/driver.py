@@ -11,18 +11,18 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any, Protocol, cast
 
-from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.command_allowlist import Allowlist
+from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem, PluginError, UsageError
+from meshkit_chaos.environments.commands.allowlist import Allowlist
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.state_directory import EnvironmentState
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem, PluginError, UsageError
+from meshkit_chaos.environments.secrets.resolution import Secrets
+from meshkit_chaos.environments.state import EnvironmentState
 from meshkit_chaos.faults import MemberState
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, packages_of_kind
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
 
 
 class StandingEnvironment(Environment, Protocol):

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import httpx2
 
-from meshkit_chaos.environments.command_allowlist import Allowlist
-from meshkit_chaos.environments.network_vantage_point import NetworkLocation
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.subprocess_with_timeout import Ledger
+from meshkit_chaos.environments.commands.allowlist import Allowlist
+from meshkit_chaos.environments.commands.subprocess import Ledger
+from meshkit_chaos.environments.network.vantage_point import NetworkLocation
+from meshkit_chaos.environments.secrets.resolution import Secrets
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -11,22 +11,22 @@ from typing import Annotated, Any, Final
 from pydantic import BeforeValidator, create_model, model_validator
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.entry_points import is_installed, load_plugin
-from meshkit_chaos.errors import PluginError
+from meshkit_chaos.base.entry_points import is_installed, load_plugin
+from meshkit_chaos.base.errors import PluginError
 from meshkit_chaos.notify.channels.alertmanager.settings import AlertmanagerText
-from meshkit_chaos.notify.channels.common_yaml_keys import ChannelKeys
 from meshkit_chaos.notify.channels.github.settings import GitHubText
 from meshkit_chaos.notify.channels.jira.settings import JiraText
+from meshkit_chaos.notify.channels.keys import ChannelKeys
 from meshkit_chaos.notify.channels.mail.settings import EmailText
-from meshkit_chaos.notify.channels.settings_base_class import Channel
+from meshkit_chaos.notify.channels.settings import Channel
 from meshkit_chaos.notify.channels.slack.settings import SlackText
 from meshkit_chaos.notify.channels.slack_webhook.settings import SlackWebhookText
 from meshkit_chaos.notify.channels.teams.settings import TeamsText
 from meshkit_chaos.notify.channels.webhook.settings import WebhookText
-from meshkit_chaos.scenario.yaml_schema.metric_sources import require_exactly_one
-from meshkit_chaos.yaml_loading.field_types import Identifier, optional_key, required_key
-from meshkit_chaos.yaml_loading.problem_collector import Location
-from meshkit_chaos.yaml_loading.strict_model import StrictModel
+from meshkit_chaos.scenario.schema.metrics import require_exactly_one
+from meshkit_chaos.scenario.yaml.field_types import Identifier, optional_key, required_key
+from meshkit_chaos.scenario.yaml.problems import Location
+from meshkit_chaos.scenario.yaml.strict_model import StrictModel
 
 
 def _reject_literal_url(value: Any) -> Any:

@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterable
 from typing import Final
 
 from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.model import FaultStep, PlanRejection, Scenario
-from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES
+from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
 from meshkit_chaos.slo import Duration
 
 LIFECYCLE_LEVERS: Final[tuple[LeverName, ...]] = ("kill", "stop", "start", "pause", "resume")

@@ -7,13 +7,13 @@ from importlib import import_module
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
-from meshkit_chaos.entry_points import is_installed, load_plugin
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.base.entry_points import is_installed, load_plugin
+from meshkit_chaos.base.errors import CannotRun
 
 if TYPE_CHECKING:  # a watchdog asks kinds, and loads no grammar
-    from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+    from meshkit_chaos.scenario.environment.model import EnvironmentDescription
     from meshkit_chaos.scenario.environment_kinds.kind import EnvironmentKind
-    from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import KindFileFormat
+    from meshkit_chaos.scenario.schema.environment import KindFileFormat
 
 
 class KindPackages(NamedTuple):

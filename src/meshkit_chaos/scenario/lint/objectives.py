@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from typing import Final
 
 from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.scenario.builders.indicators import AnalysedIndicator
+from meshkit_chaos.scenario.builders.scenarios import ScenarioDraft
 from meshkit_chaos.scenario.model import FaultStep, injections_evaluated_by
-from meshkit_chaos.scenario.yaml_to_model.indicators import AnalysedIndicator
-from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft
+from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Duration, Objective
-from meshkit_chaos.yaml_loading.problem_collector import Location
 
 _MIN_LIMIT_TO_RANGE_RATIO: Final = 4
 _MIN_SAMPLES_PER_LIMIT: Final = 2

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.owner_and_tag_matching import are_similar_names, have_common_name
-from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.scenario.owners import are_similar_names, have_common_name
+from meshkit_chaos.scenario.yaml.problems import Location
 
 if TYPE_CHECKING:  # a gate's policy is read without the grammar of scenarios
-    from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft
+    from meshkit_chaos.scenario.builders.scenarios import ScenarioDraft
 
 
 class ScenarioLabels(Struct, frozen=True, kw_only=True):

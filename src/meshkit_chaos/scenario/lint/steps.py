@@ -8,8 +8,10 @@ from dataclasses import dataclass, field
 from typing import assert_never
 
 from meshkit_chaos.faults import CATALOGUE, Fault
-from meshkit_chaos.faults.upgrade import UPGRADE
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.faults.builtin.upgrade import UPGRADE
+from meshkit_chaos.scenario.builders.fault_parameters import value_hint
+from meshkit_chaos.scenario.builders.scenarios import LocatedStep, ScenarioDraft
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.model import (
     MAX_STEPS,
     BlastRadius,
@@ -25,10 +27,8 @@ from meshkit_chaos.scenario.model import (
     WaitStep,
     count_expanded_steps,
 )
-from meshkit_chaos.scenario.yaml_to_model.fault_parameters import value_hint
-from meshkit_chaos.scenario.yaml_to_model.scenarios import LocatedStep, ScenarioDraft
+from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.yaml_loading.problem_collector import Location
 
 
 def lint_ramp(step: FaultStep, ramp: Ramp, fault: Fault, at: Location) -> None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, RiskName
+from meshkit_chaos.scenario.builders.indicators import LintContext, find_workload
+from meshkit_chaos.scenario.builders.scenarios import ScenarioDraft
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, RiskName
 from meshkit_chaos.scenario.model import FaultStep
-from meshkit_chaos.scenario.yaml_to_model.indicators import LintContext, find_workload
-from meshkit_chaos.scenario.yaml_to_model.scenarios import ScenarioDraft
-from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.scenario.yaml.problems import Location
 
 
 def report_risk(

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.environments.kinds.attached.environment import AttachedEnvironment, missing_programs, register
-from meshkit_chaos.environments.kinds.attached.member_spec_resolution import resolve_attached
+from meshkit_chaos.environments.kinds.attached.specs import resolve_attached
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
-from meshkit_chaos.environments.state_directory import EnvironmentState
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.environments.state import EnvironmentState
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 
 
 class AttachedDriver(Driver):

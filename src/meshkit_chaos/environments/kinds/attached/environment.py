@@ -16,21 +16,22 @@ from typing import Final
 import httpx2
 from msgspec import structs
 
-from meshkit_chaos.clock import SystemClock, boot_id
-from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
-from meshkit_chaos.environments.allowed_member_commands import CommandRunner
-from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
-from meshkit_chaos.environments.http_tcp_command_checks import command_result, role_holders, run_redacted_check
-from meshkit_chaos.environments.kinds.attached.member_spec_resolution import resolve_attached
-from meshkit_chaos.environments.network_vantage_point import HOST_LOCATION
+from meshkit_chaos.base.clock import SystemClock, boot_id
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.actions.dispatch import MemberActions
+from meshkit_chaos.environments.commands import allowlist
+from meshkit_chaos.environments.commands.allowlist import NO_COMMANDS, Allowlist
+from meshkit_chaos.environments.commands.member import CommandRunner
+from meshkit_chaos.environments.commands.subprocess import CommandResult, Ledger, find_program, kill_orphaned_commands
+from meshkit_chaos.environments.kinds.attached.specs import resolve_attached
+from meshkit_chaos.environments.members.checks import command_result, role_holders, run_redacted_check
+from meshkit_chaos.environments.network.http_clients import member_client
+from meshkit_chaos.environments.network.vantage_point import HOST_LOCATION
 from meshkit_chaos.environments.protocol import WorkloadClient
-from meshkit_chaos.environments.secret_resolution import Secrets, with_absolute_paths
-from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, save_state
-from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, find_program, kill_orphaned_commands
-from meshkit_chaos.environments.template_substitution import render, with_variables
+from meshkit_chaos.environments.secrets.resolution import Secrets, with_absolute_paths
+from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, save_state
+from meshkit_chaos.environments.templates import render, with_variables
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
     Impose,
     Join,
@@ -49,13 +50,12 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.faults.member_action_types import EndRollout, RollOut, SelectVersion
-from meshkit_chaos.network.member_http_clients import member_client
+from meshkit_chaos.faults.actions import EndRollout, RollOut, SelectVersion
 from meshkit_chaos.plan import Capabilities, capabilities_of
-from meshkit_chaos.run_journal.events import MemberUp
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ObserveSettings, StateCheck
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, ObserveSettings, StateCheck
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.workload import Workload
+from meshkit_chaos.verdict.journal.events import MemberUp
 
 _ROLE_TIMEOUT: Final = Duration(2 * 10**9)
 _POLL_INTERVAL_S: Final = 0.05
@@ -80,9 +80,7 @@ def register(
     The saved state also grants permission to run the environment's commands later. Raises CannotRun if a command was not
     allowed, or a secret or program is missing.
     """
-    command_allowlist.reject_commands(
-        use for use in command_allowlist.environment_commands(description) if use.argv not in may_run
-    )
+    allowlist.reject_commands(use for use in allowlist.environment_commands(description) if use.argv not in may_run)
     Secrets.from_description(description).require_all()
     state = EnvironmentState(
         id=environment_id,
@@ -104,7 +102,7 @@ def register(
 def missing_programs(state: EnvironmentState) -> tuple[str, ...]:
     """Return a message for each program that the environment's commands need and this machine lacks."""
     missing: dict[str, str] = {}
-    for use in command_allowlist.environment_commands(state.description):
+    for use in allowlist.environment_commands(state.description):
         for spec in state.members:
             name = render(use.argv[0], spec.values)
             if find_program(name, path=spec.env.get("PATH", os.defpath), folder=_working_directory(state.description)) is None:
@@ -134,7 +132,7 @@ class AttachedEnvironment:
         self._description = state.description
         self._observe: ObserveSettings = state.description.observe
         self._specs: dict[str, MemberSpec] = {spec.name: spec for spec in state.members}
-        self._may_run = command_allowlist.build_allowlist(command_allowlist.environment_commands(state.description))
+        self._may_run = allowlist.build_allowlist(allowlist.environment_commands(state.description))
         self._unconfirmed: set[str] = set()
         self._last_output: dict[str, str] = {}
         self._running_since: dict[str, int] = {}
@@ -212,7 +210,7 @@ class AttachedEnvironment:
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a client that reaches the members from this machine."""
-        from meshkit_chaos.environments.workload_clients.request_client import open_client  # noqa: PLC0415  # not in watchdogs
+        from meshkit_chaos.environments.workload_clients.clients import open_client  # noqa: PLC0415  # not in watchdogs
 
         access = ClientAccess(
             values={name: spec.values for name, spec in self._specs.items()},

@@ -1,4 +1,1 @@
-"""The `compose` environment kind, whose members are the containers of a Docker Compose project.
-
-``environment.py`` combines the other modules of this package.
-"""
+"""Members are the containers of a Docker Compose project. Start with ``driver``, then ``environment``."""

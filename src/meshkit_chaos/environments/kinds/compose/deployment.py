@@ -10,8 +10,9 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.installed_versions import (
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.binaries.installed import (
     IMAGE_NAME,
     VERSIONS,
     InstalledVersions,
@@ -19,25 +20,20 @@ from meshkit_chaos.environments.installed_versions import (
     in_version,
     install_in_thread,
 )
-from meshkit_chaos.environments.kinds.compose.built_images import with_named_images
-from meshkit_chaos.environments.kinds.compose.container_addresses import EngineLocation
-from meshkit_chaos.environments.kinds.compose.containers import PROJECT_LABEL, ProjectContainers
-from meshkit_chaos.environments.kinds.compose.credentials import ComposeModel, external_names
-from meshkit_chaos.environments.kinds.compose.engine_client import GONE, DockerEngine
+from meshkit_chaos.environments.kinds.compose.engine.addresses import EngineLocation
+from meshkit_chaos.environments.kinds.compose.engine.client import GONE, DockerEngine
+from meshkit_chaos.environments.kinds.compose.engine.containers import PROJECT_LABEL, ProjectContainers
 from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_LABEL
-from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
-    binaries_directory,
-    specs_by_service,
-)
-from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_isolation import (
+from meshkit_chaos.environments.kinds.compose.project.images import with_named_images
+from meshkit_chaos.environments.kinds.compose.project.isolation import (
     ServiceOverrides,
     isolate_project,
     map_members_to_services,
     run_service_name,
 )
-from meshkit_chaos.environments.kinds.compose.project_survey import Survey
-from meshkit_chaos.environments.kinds.compose.shared_data import (
+from meshkit_chaos.environments.kinds.compose.project.model import ComposeModel, external_names
+from meshkit_chaos.environments.kinds.compose.project.runner import ComposeProject
+from meshkit_chaos.environments.kinds.compose.project.shared_data import (
     DataCopy,
     copy_to_volume,
     create_volume,
@@ -45,13 +41,17 @@ from meshkit_chaos.environments.kinds.compose.shared_data import (
     find_missing_sources,
     with_copies,
 )
+from meshkit_chaos.environments.kinds.compose.state import (
+    binaries_directory,
+    specs_by_service,
+)
+from meshkit_chaos.environments.kinds.compose.survey.project import Survey
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of
-from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.faults.member_action_types import Version
-from meshkit_chaos.run_journal.executable_info import BinaryFacts
+from meshkit_chaos.environments.secrets.resolution import Secrets
+from meshkit_chaos.environments.state import EnvironmentState, ports_of
+from meshkit_chaos.faults.actions import Version
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
+from meshkit_chaos.verdict.journal.executables import BinaryFacts
 
 # Removal of all containers, networks and volumes that have a project's label.
 #

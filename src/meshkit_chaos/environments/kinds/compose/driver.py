@@ -12,16 +12,18 @@ from typing import Final, TypeVar
 
 from msgspec import structs
 
-from meshkit_chaos.clock import SystemClock, ulid
-from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.installed_versions import needs_both_versions
-from meshkit_chaos.environments.kinds.compose.commit_images import build_relocated_images, find_sources
-from meshkit_chaos.environments.kinds.compose.container_addresses import locate_engine
-from meshkit_chaos.environments.kinds.compose.containers import Container
+from meshkit_chaos.base.clock import SystemClock, ulid
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.binaries.installed import needs_both_versions
+from meshkit_chaos.environments.commands import allowlist
+from meshkit_chaos.environments.commands.processes import kill_all
 from meshkit_chaos.environments.kinds.compose.deployment import QUIET_S, remove_project
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, detect_engine
+from meshkit_chaos.environments.kinds.compose.engine.addresses import locate_engine
+from meshkit_chaos.environments.kinds.compose.engine.client import DockerEngine, detect_engine
+from meshkit_chaos.environments.kinds.compose.engine.containers import Container
+from meshkit_chaos.environments.kinds.compose.engine.logs import collect_container_logs
 from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironment
-from meshkit_chaos.environments.kinds.compose.fault_requirements import (
+from meshkit_chaos.environments.kinds.compose.faults.requirements import (
     describe_unsupported_faults,
     ensure_helper_image,
     find_missing_kernel_features,
@@ -29,7 +31,10 @@ from meshkit_chaos.environments.kinds.compose.fault_requirements import (
     prepare_helper_image,
     print_progress,
 )
-from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
+from meshkit_chaos.environments.kinds.compose.members.versions import prepare_versions, warn_about_mounts
+from meshkit_chaos.environments.kinds.compose.project.commit_images import build_relocated_images, find_sources
+from meshkit_chaos.environments.kinds.compose.project.runner import ComposeProject
+from meshkit_chaos.environments.kinds.compose.state import (
     open_containers,
     project_name_for_marker,
     project_name_of,
@@ -37,11 +42,8 @@ from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
     saved_engine_variables,
     specs_by_service,
 )
-from meshkit_chaos.environments.kinds.compose.logs import collect_container_logs
-from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_survey import grace_periods, survey_project
-from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
-from meshkit_chaos.environments.kinds.compose.version_preparation import prepare_versions, warn_about_mounts
+from meshkit_chaos.environments.kinds.compose.survey.project import grace_periods, survey_project
+from meshkit_chaos.environments.kinds.compose.survey.restart_risks import find_restart_risks
 from meshkit_chaos.environments.kinds.driver import (
     DeploymentReview,
     Driver,
@@ -49,17 +51,15 @@ from meshkit_chaos.environments.kinds.driver import (
     ProjectSources,
     StandingEnvironment,
 )
-from meshkit_chaos.environments.process_lookup_by_marker import kill_all
 from meshkit_chaos.environments.risks import weigh_concerns
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.secrets.resolution import Secrets
+from meshkit_chaos.environments.state import EnvironmentState, save_state
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.scenario.environment_kinds.compose.settings import HELPER_IMAGE
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
 
 T = TypeVar("T")
 
@@ -165,8 +165,8 @@ class ComposeDriver(Driver):
 
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
         """Check that every member has a container in an existing Compose project, and save the environment's state."""
-        command_allowlist.reject_commands(
-            use for use in command_allowlist.environment_commands(request.description) if use.argv not in request.may_run
+        allowlist.reject_commands(
+            use for use in allowlist.environment_commands(request.description) if use.argv not in request.may_run
         )
         Secrets.from_description(request.description).require_all()
         state = _run_preflight(_resolve_existing_project(request))

@@ -14,37 +14,38 @@ from pathlib import Path
 import httpx2
 from msgspec import UNSET, structs
 
-from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.actions.dispatch import MemberActions
 from meshkit_chaos.environments.actions.process_table import ListedProcess
-from meshkit_chaos.environments.allowed_member_commands import CommandRunner
-from meshkit_chaos.environments.command_allowlist import Allowlist
-from meshkit_chaos.environments.expected_limits import OUTSIDE_LIMIT
-from meshkit_chaos.environments.http_tcp_command_checks import reconnect_unless_member, role_holders, run_redacted_check
-from meshkit_chaos.environments.installed_versions import require_unchanged_binaries
-from meshkit_chaos.environments.kinds.compose.address_retention import AddressBook
-from meshkit_chaos.environments.kinds.compose.container_addresses import ContainerRoutes
-from meshkit_chaos.environments.kinds.compose.container_events import IncidentWatcher, was_signalled_to_stop
-from meshkit_chaos.environments.kinds.compose.container_lifecycle import ContainerLifecycle, LifecycleHooks, timeout_for_check
-from meshkit_chaos.environments.kinds.compose.container_processes import ContainerProcessTable
-from meshkit_chaos.environments.kinds.compose.containers import ContainerMissing
-from meshkit_chaos.environments.kinds.compose.credentials import learn_container
+from meshkit_chaos.environments.binaries.installed import require_unchanged_binaries
+from meshkit_chaos.environments.binaries.version_overrides import settings_of
+from meshkit_chaos.environments.commands import allowlist
+from meshkit_chaos.environments.commands.allowlist import Allowlist
+from meshkit_chaos.environments.commands.member import CommandRunner
+from meshkit_chaos.environments.commands.processes import MARKER_VARIABLE
+from meshkit_chaos.environments.commands.subprocess import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment
-from meshkit_chaos.environments.kinds.compose.engine_client import DockerEngine, build_docker_env
-from meshkit_chaos.environments.kinds.compose.fault_requirements import (
+from meshkit_chaos.environments.kinds.compose.engine.addresses import ContainerRoutes
+from meshkit_chaos.environments.kinds.compose.engine.client import DockerEngine, build_docker_env
+from meshkit_chaos.environments.kinds.compose.engine.containers import ContainerMissing
+from meshkit_chaos.environments.kinds.compose.engine.events import IncidentWatcher, was_signalled_to_stop
+from meshkit_chaos.environments.kinds.compose.engine.logs import keep_output
+from meshkit_chaos.environments.kinds.compose.faults.network import ContainerLinks
+from meshkit_chaos.environments.kinds.compose.faults.processes import ContainerProcessTable
+from meshkit_chaos.environments.kinds.compose.faults.requirements import (
     affects_everyone,
     may_stop_through_docker,
     prepare_helper_image,
     uses_action,
 )
+from meshkit_chaos.environments.kinds.compose.faults.resources import RESOURCES, ContainerLimits
 from meshkit_chaos.environments.kinds.compose.helper_containers import PROCESS_SIGNALS, HelperContainers
-from meshkit_chaos.environments.kinds.compose.initial_state_builder import (
-    open_containers,
-    saved_engine_variables,
-)
-from meshkit_chaos.environments.kinds.compose.logs import keep_output
-from meshkit_chaos.environments.kinds.compose.member_starts import MemberStarter
-from meshkit_chaos.environments.kinds.compose.member_states import (
+from meshkit_chaos.environments.kinds.compose.members.addresses import AddressBook
+from meshkit_chaos.environments.kinds.compose.members.lifecycle import ContainerLifecycle, LifecycleHooks, timeout_for_check
+from meshkit_chaos.environments.kinds.compose.members.replacements import ReplacementContainers
+from meshkit_chaos.environments.kinds.compose.members.setup_clients import run_setup_client
+from meshkit_chaos.environments.kinds.compose.members.starts import MemberStarter
+from meshkit_chaos.environments.kinds.compose.members.states import (
     build_member_state,
     decided_health,
     describe_member,
@@ -54,31 +55,31 @@ from meshkit_chaos.environments.kinds.compose.member_states import (
     read_health,
     wait_until_checked,
 )
-from meshkit_chaos.environments.kinds.compose.network_faults import ContainerLinks
-from meshkit_chaos.environments.kinds.compose.project_command_runner import ComposeProject
-from meshkit_chaos.environments.kinds.compose.project_survey import Survey
-from meshkit_chaos.environments.kinds.compose.replacement_containers import ReplacementContainers
-from meshkit_chaos.environments.kinds.compose.resource_limits import RESOURCES, ContainerLimits
-from meshkit_chaos.environments.kinds.compose.restart_risks import find_restart_risks
-from meshkit_chaos.environments.kinds.compose.setup_clients import run_setup_client
-from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
-from meshkit_chaos.environments.kinds.compose.version_preparation import (
+from meshkit_chaos.environments.kinds.compose.members.versions import (
     require_replaceable,
     require_visible_code,
     warn_about_mounts,
 )
+from meshkit_chaos.environments.kinds.compose.project.model import learn_container
+from meshkit_chaos.environments.kinds.compose.project.runner import ComposeProject
+from meshkit_chaos.environments.kinds.compose.state import (
+    open_containers,
+    saved_engine_variables,
+)
+from meshkit_chaos.environments.kinds.compose.survey.project import Survey
+from meshkit_chaos.environments.kinds.compose.survey.restart_risks import find_restart_risks
+from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
 from meshkit_chaos.environments.kinds.driver import require_supported_faults
-from meshkit_chaos.environments.membership_api_client import MembershipClient, drain
-from meshkit_chaos.environments.process_lookup_by_marker import MARKER_VARIABLE
+from meshkit_chaos.environments.members.checks import reconnect_unless_member, role_holders, run_redacted_check
+from meshkit_chaos.environments.members.limits import OUTSIDE_LIMIT
+from meshkit_chaos.environments.members.membership import MembershipClient, drain
+from meshkit_chaos.environments.network.http_clients import member_client
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.risks import require_accepted
-from meshkit_chaos.environments.secret_resolution import Secrets, save_credentials
-from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, ports_of, save_state
-from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
-from meshkit_chaos.environments.template_substitution import render
-from meshkit_chaos.environments.version_overrides import settings_of
+from meshkit_chaos.environments.secrets.resolution import Secrets, save_credentials
+from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, ports_of, save_state
+from meshkit_chaos.environments.templates import render
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.faults import (
     Impose,
     Join,
@@ -98,16 +99,15 @@ from meshkit_chaos.faults import (
     condition_name,
     lever_name,
 )
-from meshkit_chaos.faults.link_impairment_spec import UNLISTED
-from meshkit_chaos.faults.member_action_types import EndRollout, RollOut, SelectVersion, Version
-from meshkit_chaos.network.member_http_clients import member_client
+from meshkit_chaos.faults.actions import EndRollout, RollOut, SelectVersion, Version
+from meshkit_chaos.faults.link_policy import UNLISTED
 from meshkit_chaos.plan import Capabilities, Plan, capabilities_of
-from meshkit_chaos.plan.upgrade_steps import has_upgrade
-from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
+from meshkit_chaos.plan.upgrades import has_upgrade
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.slo.workload import Workload
+from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted
 
 
 class ComposeEnvironment:
@@ -137,11 +137,7 @@ class ComposeEnvironment:
         self._folder, self._description, self._settings = folder, description, compose_settings_of(description)
         self._survey, self._plan = survey or Survey(), plan
         self._warnings = list(self._survey.warnings)
-        self._may_run = (
-            command_allowlist.build_allowlist(command_allowlist.environment_commands(description))
-            if may_run is None
-            else may_run
-        )
+        self._may_run = allowlist.build_allowlist(allowlist.environment_commands(description)) if may_run is None else may_run
         self._specs = {spec.name: spec for spec in state.members if not spec.once}
         self._server = ""
         self._keeps_outside_stops = False
@@ -540,7 +536,7 @@ class ComposeEnvironment:
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a client that reaches the members from this machine, which no network fault affects."""
-        from meshkit_chaos.environments.workload_clients.request_client import open_client  # noqa: PLC0415  # not in watchdogs
+        from meshkit_chaos.environments.workload_clients.clients import open_client  # noqa: PLC0415  # not in watchdogs
 
         routes, folder = self._routes.remembered(), Path(self._description.path).parent
         self._workload_access = self._workload_access or ClientAccess(

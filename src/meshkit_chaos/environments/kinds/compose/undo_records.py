@@ -7,9 +7,9 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.json_codec import decode, encode
-from meshkit_chaos.scratch import make_folders, write_durably
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.base.files import make_folders, write_durably
+from meshkit_chaos.slo.json_codec import decode, encode
 
 T = TypeVar("T")
 

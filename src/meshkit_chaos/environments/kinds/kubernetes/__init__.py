@@ -1,4 +1,1 @@
-"""The `kubernetes` environment kind, whose members are pods.
-
-Pods are observed and reached through the API server. Faults are objects that the cluster reverts by itself.
-"""
+"""Members are pods. Start with ``driver``, then ``environment``."""

@@ -9,43 +9,42 @@ from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments import command_allowlist
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem, UsageError
+from meshkit_chaos.environments.commands import allowlist
 from meshkit_chaos.environments.kinds.driver import DeploymentReview, Driver, EnvironmentRequest, StandingEnvironment
-from meshkit_chaos.environments.kinds.kubernetes.admission_policies import build_rbac_manifests, right_to_create
-from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import LEASES, WORKLOADS, KubeObject, dig, name_of
-from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import choose_context
-from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
-from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import find_memory_risks
-from meshkit_chaos.environments.kinds.kubernetes.logs import collect_pod_logs
-from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import load_validated_manifests, read_manifests
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import WorkloadPods
-from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import LEASE_NAME, seconds_until_expiry
-from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import build_state, resolve_settings
-from meshkit_chaos.environments.kinds.kubernetes.plan_problems import (
+from meshkit_chaos.environments.kinds.kubernetes.checks.needs import find_cluster_needs
+from meshkit_chaos.environments.kinds.kubernetes.checks.preflight import (
+    find_cluster_problems,
+    find_running_workload_problems,
+    warn_about_metering,
+)
+from meshkit_chaos.environments.kinds.kubernetes.checks.problems import (
     Strategy,
     fetch_strategies,
     find_plan_problems,
     find_rolled_out_groups,
     find_strategy_problems,
 )
-from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import describe_lasting_faults, find_pod_warnings
-from meshkit_chaos.environments.kinds.kubernetes.preflight import (
-    find_cluster_problems,
-    find_running_workload_problems,
-    warn_about_metering,
-)
-from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import find_cluster_needs
-from meshkit_chaos.environments.kinds.kubernetes.run_namespace import delete_namespace, recover_abandoned_namespaces
+from meshkit_chaos.environments.kinds.kubernetes.checks.warnings import describe_lasting_faults, find_pod_warnings
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import choose_context
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import LEASES, WORKLOADS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.environment import KubernetesEnvironment
+from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import find_memory_risks
+from meshkit_chaos.environments.kinds.kubernetes.lease import LEASE_NAME, seconds_until_expiry
+from meshkit_chaos.environments.kinds.kubernetes.manifests import load_validated_manifests, read_manifests
+from meshkit_chaos.environments.kinds.kubernetes.namespace import delete_namespace, recover_abandoned_namespaces
+from meshkit_chaos.environments.kinds.kubernetes.pods.logs import collect_pod_logs
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import WorkloadPods
+from meshkit_chaos.environments.kinds.kubernetes.rbac import build_rbac_manifests, right_to_create
+from meshkit_chaos.environments.kinds.kubernetes.state import build_state, resolve_settings
 from meshkit_chaos.environments.risks import Concern, weigh_concerns
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.state_directory import EnvironmentState, save_state
-from meshkit_chaos.environments.template_substitution import with_variables
-from meshkit_chaos.errors import CannotRun, EnvironmentProblem, UsageError
+from meshkit_chaos.environments.secrets.resolution import Secrets
+from meshkit_chaos.environments.state import EnvironmentState, save_state
+from meshkit_chaos.environments.templates import with_variables
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     CONTEXT_VARIABLE,
     KubernetesSettings,
@@ -55,7 +54,8 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     with_member_count,
 )
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBERS
+from meshkit_chaos.scenario.schema.environment import MAX_MEMBERS
+from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
 
 
 class KubernetesDriver(Driver):
@@ -72,8 +72,8 @@ class KubernetesDriver(Driver):
 
     def register(self, request: EnvironmentRequest) -> EnvironmentState:
         """Save the state of an environment that already runs in a cluster, after checking its commands and secrets."""
-        command_allowlist.reject_commands(
-            use for use in command_allowlist.environment_commands(request.description) if use.argv not in request.may_run
+        allowlist.reject_commands(
+            use for use in allowlist.environment_commands(request.description) if use.argv not in request.may_run
         )
         Secrets.from_description(request.description).require_all()
         state = build_state(request)
@@ -112,7 +112,7 @@ class KubernetesDriver(Driver):
     def open(self, state: EnvironmentState, folder: Path) -> KubernetesEnvironment:
         """Open a saved environment, and allow its commands, which the user approved before the state was written."""
         environment = KubernetesEnvironment(state, folder)
-        environment.allow(command_allowlist.build_allowlist(command_allowlist.environment_commands(state.description)))
+        environment.allow(allowlist.build_allowlist(allowlist.environment_commands(state.description)))
         return environment
 
     async def sweep(self, description: EnvironmentDescription, *, marker: str, data: str) -> tuple[str, ...]:

@@ -14,63 +14,64 @@ from typing import Final
 import httpx2
 from msgspec import UNSET, structs
 
-from meshkit_chaos.clock import SystemClock, boot_id
-from meshkit_chaos.environments import command_allowlist
-from meshkit_chaos.environments.actions.action_apply_and_undo import MemberActions
-from meshkit_chaos.environments.http_tcp_command_checks import role_holders
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
+from meshkit_chaos.base.clock import SystemClock, boot_id
+from meshkit_chaos.base.errors import BlockedStart, CannotRun, EnvironmentProblem, ExitedAtStartUp, FailedStart
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.environments.actions.dispatch import MemberActions
+from meshkit_chaos.environments.binaries.version_overrides import settings_of
+from meshkit_chaos.environments.commands import allowlist
+from meshkit_chaos.environments.commands.subprocess import kill_orphaned_commands
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import (
     ActionContext,
     explain_missing_pod,
     fail_after,
     gather_all,
 )
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_dispatch import PodLevers
+from meshkit_chaos.environments.kinds.kubernetes.actions.dispatch import PodLevers
 from meshkit_chaos.environments.kinds.kubernetes.actions.node_drain import fetch_zones
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import restore_resources
 from meshkit_chaos.environments.kinds.kubernetes.actions.upgrade import PodVersions, Rollouts
-from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig
-from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
-from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import require_memory_for_helpers
-from meshkit_chaos.environments.kinds.kubernetes.logs import fetch_log_tail
-from meshkit_chaos.environments.kinds.kubernetes.manifest_loader import learn_objects, load_validated_manifests
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import (
-    MemberPod,
-    WorkloadPods,
-    last_exit_was_a_crash,
-    redirect_requests,
-)
-from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import NamespaceLease
-from meshkit_chaos.environments.kinds.kubernetes.pinned_cluster_state import (
-    load_pinned_context,
-    require_chosen_cluster,
-    resolve_settings,
-)
-from meshkit_chaos.environments.kinds.kubernetes.plan_problems import find_plan_problems
-from meshkit_chaos.environments.kinds.kubernetes.plan_warnings import find_partly_probed_services, find_pod_warnings
-from meshkit_chaos.environments.kinds.kubernetes.pod_health_check_runner import PodChecker
-from meshkit_chaos.environments.kinds.kubernetes.pod_incidents import PodIncidents
-from meshkit_chaos.environments.kinds.kubernetes.preflight import (
+from meshkit_chaos.environments.kinds.kubernetes.checks.needs import ClusterNeed, find_cluster_needs
+from meshkit_chaos.environments.kinds.kubernetes.checks.preflight import (
     find_cluster_problems,
     find_running_workload_problems,
     warn_about_metering,
 )
-from meshkit_chaos.environments.kinds.kubernetes.readiness_lag import PodStartTimes, wait_for_failing_probes
-from meshkit_chaos.environments.kinds.kubernetes.required_features_and_permissions import ClusterNeed, find_cluster_needs
-from meshkit_chaos.environments.kinds.kubernetes.run_namespace import (
+from meshkit_chaos.environments.kinds.kubernetes.checks.problems import find_plan_problems
+from meshkit_chaos.environments.kinds.kubernetes.checks.warnings import find_partly_probed_services, find_pod_warnings
+from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import dig
+from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
+from meshkit_chaos.environments.kinds.kubernetes.injector.memory_headroom import require_memory_for_helpers
+from meshkit_chaos.environments.kinds.kubernetes.lease import NamespaceLease
+from meshkit_chaos.environments.kinds.kubernetes.manifests import learn_objects, load_validated_manifests
+from meshkit_chaos.environments.kinds.kubernetes.namespace import (
     create_namespace,
     delete_abandoned_namespaces,
     delete_namespace,
     fetch_latest_warning,
 )
-from meshkit_chaos.environments.membership_api_client import drain
+from meshkit_chaos.environments.kinds.kubernetes.pods.checks import PodChecker
+from meshkit_chaos.environments.kinds.kubernetes.pods.incidents import PodIncidents
+from meshkit_chaos.environments.kinds.kubernetes.pods.logs import fetch_log_tail
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import (
+    MemberPod,
+    WorkloadPods,
+    last_exit_was_a_crash,
+    redirect_requests,
+)
+from meshkit_chaos.environments.kinds.kubernetes.pods.timing import PodStartTimes, wait_for_failing_probes
+from meshkit_chaos.environments.kinds.kubernetes.state import (
+    load_pinned_context,
+    require_chosen_cluster,
+    resolve_settings,
+)
+from meshkit_chaos.environments.members.checks import role_holders
+from meshkit_chaos.environments.members.membership import drain
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.risks import require_accepted
-from meshkit_chaos.environments.secret_resolution import Secrets, save_credentials
-from meshkit_chaos.environments.state_directory import EnvironmentState, ports_of, save_state
-from meshkit_chaos.environments.subprocess_with_timeout import kill_orphaned_commands
-from meshkit_chaos.environments.version_overrides import settings_of
-from meshkit_chaos.errors import BlockedStart, CannotRun, EnvironmentProblem, ExitedAtStartUp, FailedStart
+from meshkit_chaos.environments.secrets.resolution import Secrets, save_credentials
+from meshkit_chaos.environments.state import EnvironmentState, ports_of, save_state
 from meshkit_chaos.faults import (
     Impose,
     Kill,
@@ -86,18 +87,17 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.faults.member_action_types import UNLISTED_LEVERS, EndRollout, RollOut, SelectVersion, Version
-from meshkit_chaos.logs import logger
+from meshkit_chaos.faults.actions import UNLISTED_LEVERS, EndRollout, RollOut, SelectVersion, Version
 from meshkit_chaos.plan import Capabilities, Placement, Plan, candidates_of, capabilities_of
-from meshkit_chaos.plan.step_compiler import fault_steps
-from meshkit_chaos.plan.target_selection import matches_placement
-from meshkit_chaos.plan.upgrade_steps import has_upgrade
-from meshkit_chaos.run_journal.events import MemberUp, ProblemNoted
-from meshkit_chaos.run_journal.sample_rows import OverlappingPod
+from meshkit_chaos.plan.compiler import fault_steps
+from meshkit_chaos.plan.targets import matches_placement
+from meshkit_chaos.plan.upgrades import has_upgrade
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import MemberGroup
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.workload import Workload
+from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted
+from meshkit_chaos.verdict.journal.samples import OverlappingPod
 
 _REQUEST_TIMEOUT: Final = Duration(2 * 10**9)
 _POLL_INTERVAL_S: Final = 0.1
@@ -159,7 +159,7 @@ class KubernetesEnvironment:
     def capabilities(self) -> Capabilities:
         return capabilities_of(self._description)
 
-    def allow(self, commands: command_allowlist.Allowlist) -> None:
+    def allow(self, commands: allowlist.Allowlist) -> None:
         self._checker.may_run |= commands
 
     async def claim(self, plan: Plan) -> None:
@@ -533,7 +533,7 @@ class KubernetesEnvironment:
         return await self._checker.check(member, check, timeout)
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
-        from meshkit_chaos.environments.workload_clients.request_client import open_client  # noqa: PLC0415  # not in watchdogs
+        from meshkit_chaos.environments.workload_clients.clients import open_client  # noqa: PLC0415  # not in watchdogs
 
         return open_client(workload, self._checker.workload_access())
 

@@ -1,1 +1,1 @@
-"""The ``process`` environment kind, whose members are processes on this machine."""
+"""Members are processes on this machine. Start with ``driver``, then ``environment``."""

@@ -6,21 +6,21 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.environments.installed_versions import needs_both_versions
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.binaries.installed import needs_both_versions
+from meshkit_chaos.environments.commands.processes import DATA_PREFIX, find_marked, kill_all
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.member_impairments import describe_unsupported_faults
-from meshkit_chaos.environments.kinds.process.shared_memory_cleanup import SharedMemoryTracker
-from meshkit_chaos.environments.member_log_collection import collect_logs
-from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, find_marked, kill_all
+from meshkit_chaos.environments.kinds.process.impairments import describe_unsupported_faults
+from meshkit_chaos.environments.kinds.process.shared_memory import SharedMemoryTracker
+from meshkit_chaos.environments.members.logs import collect_logs
+from meshkit_chaos.environments.network.isolated.client import require_network_support
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.environments.state_directory import EnvironmentState
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.network.namespace_control_client import require_network_support
+from meshkit_chaos.environments.state import EnvironmentState
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.plan.write_permission import destructive_actions
-from meshkit_chaos.run_journal.events import LogCollected, ProblemNoted
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.plan.permissions import destructive_actions
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
 
 _KILL_TIMEOUT_S: Final = 2.0
 

@@ -19,19 +19,22 @@ from typing import Final
 import httpx2
 from msgspec import structs
 
-from meshkit_chaos.clock import boot_id
-from meshkit_chaos.environments import command_allowlist
+from meshkit_chaos.base.clock import boot_id
+from meshkit_chaos.base.errors import EnvironmentProblem, ExitedAtStartUp
 from meshkit_chaos.environments.actions.process_table import ListedProcess, LocalProcessTable
-from meshkit_chaos.environments.command_allowlist import NO_COMMANDS, Allowlist
-from meshkit_chaos.environments.http_tcp_command_checks import role_holders
-from meshkit_chaos.environments.installed_versions import InstalledVersions, install_in_thread, require_unchanged_binaries
+from meshkit_chaos.environments.binaries.installed import InstalledVersions, install_in_thread, require_unchanged_binaries
+from meshkit_chaos.environments.binaries.version_overrides import settings_of
+from meshkit_chaos.environments.commands import allowlist
+from meshkit_chaos.environments.commands.allowlist import NO_COMMANDS, Allowlist
+from meshkit_chaos.environments.commands.processes import DATA_PREFIX, MarkedProcess, hash_new_binaries, log_name
+from meshkit_chaos.environments.commands.subprocess import CommandResult, Ledger, kill_orphaned_commands
 from meshkit_chaos.environments.kinds.process.certificates import issue_certificates, with_certificates
-from meshkit_chaos.environments.kinds.process.check_and_command_runner import MemberChecker
-from meshkit_chaos.environments.kinds.process.data_directory import create_data_folder, remove_data_folder, reset_member_folder
-from meshkit_chaos.environments.kinds.process.loop_mounted_disk import prepare_for_power_loss, sync_disk
-from meshkit_chaos.environments.kinds.process.member_impairments import MemberConditions
-from meshkit_chaos.environments.kinds.process.member_impairments.apply_and_revert_lifecycle import SIGNAL_GRACE_S
-from meshkit_chaos.environments.kinds.process.member_launcher import (
+from meshkit_chaos.environments.kinds.process.checks import MemberChecker
+from meshkit_chaos.environments.kinds.process.directory import create_data_folder, remove_data_folder, reset_member_folder
+from meshkit_chaos.environments.kinds.process.disk import prepare_for_power_loss, sync_disk
+from meshkit_chaos.environments.kinds.process.impairments import MemberConditions
+from meshkit_chaos.environments.kinds.process.impairments.lifecycle import SIGNAL_GRACE_S
+from meshkit_chaos.environments.kinds.process.launcher import (
     build_member_state,
     build_member_up,
     log_size,
@@ -40,24 +43,22 @@ from meshkit_chaos.environments.kinds.process.member_launcher import (
     spawn,
     verify_running_binaries,
 )
-from meshkit_chaos.environments.kinds.process.pid_lookup_and_signals import MemberProcesses
-from meshkit_chaos.environments.kinds.process.run_as_user_lookup import account_to_switch_to
-from meshkit_chaos.environments.kinds.process.startup_order import (
+from meshkit_chaos.environments.kinds.process.signals import MemberProcesses
+from meshkit_chaos.environments.kinds.process.startup import (
     NO_TIME,
     StartSteps,
     start_in_order,
     wait_for_client_exit,
     wait_until_ready,
 )
-from meshkit_chaos.environments.kinds.process.version_changes import install_versions, switch_to_selected_version
-from meshkit_chaos.environments.membership_api_client import MembershipClient, drain
-from meshkit_chaos.environments.process_lookup_by_marker import DATA_PREFIX, MarkedProcess, hash_new_binaries, log_name
+from meshkit_chaos.environments.kinds.process.users import account_to_switch_to
+from meshkit_chaos.environments.kinds.process.versions import install_versions, switch_to_selected_version
+from meshkit_chaos.environments.members.checks import role_holders
+from meshkit_chaos.environments.members.membership import MembershipClient, drain
+from meshkit_chaos.environments.network.isolated.client import IsolatedNetwork, Streams
 from meshkit_chaos.environments.protocol import WorkloadClient
-from meshkit_chaos.environments.secret_resolution import Secrets
-from meshkit_chaos.environments.state_directory import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
-from meshkit_chaos.environments.subprocess_with_timeout import CommandResult, Ledger, kill_orphaned_commands
-from meshkit_chaos.environments.version_overrides import settings_of
-from meshkit_chaos.errors import EnvironmentProblem, ExitedAtStartUp
+from meshkit_chaos.environments.secrets.resolution import Secrets
+from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
 from meshkit_chaos.faults import (
     SWITCH,
     Impose,
@@ -75,14 +76,13 @@ from meshkit_chaos.faults import (
     Stop,
     Unshape,
 )
-from meshkit_chaos.faults.member_action_types import EndRollout, RollOut, SelectVersion
-from meshkit_chaos.network.namespace_control_client import IsolatedNetwork, Streams
+from meshkit_chaos.faults.actions import EndRollout, RollOut, SelectVersion
 from meshkit_chaos.plan import Capabilities, capabilities_of
-from meshkit_chaos.run_journal.events import MemberUp
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, ReadinessCheck
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, ReadinessCheck
+from meshkit_chaos.scenario.yaml.bindings import field_default
 from meshkit_chaos.slo import Check, CheckResult, Duration
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.yaml_loading.key_to_field_bindings import field_default
+from meshkit_chaos.verdict.journal.events import MemberUp
 
 
 async def fetch_link_layers(
@@ -155,7 +155,7 @@ class ProcessEnvironment:
         environment = cls(marker=marker, data=data, description=description, may_run=may_run)
 
         def resolve() -> EnvironmentState:
-            from meshkit_chaos.environments.kinds.process.member_spec_resolution import resolve_state  # noqa: PLC0415  # the watchdog never needs it
+            from meshkit_chaos.environments.kinds.process.specs import resolve_state  # noqa: PLC0415  # the watchdog never needs it
 
             state = resolve_state(description, environment_id=environment_id, marker=marker, overrides=overrides, data=data)
             save_state(folder, state)
@@ -180,7 +180,7 @@ class ProcessEnvironment:
             marker=state.marker,
             data=state.data,
             description=state.description,
-            may_run=command_allowlist.build_allowlist(command_allowlist.environment_commands(state.description)),
+            may_run=allowlist.build_allowlist(allowlist.environment_commands(state.description)),
         )
         environment.member_versions.load()
         environment._set_state(state)
@@ -493,7 +493,7 @@ class ProcessEnvironment:
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a client that reaches the members from the workload's place in the network."""
-        from meshkit_chaos.environments.workload_clients.request_client import open_client  # noqa: PLC0415  # not in watchdogs
+        from meshkit_chaos.environments.workload_clients.clients import open_client  # noqa: PLC0415  # not in watchdogs
 
         values = {member.name: self._specs[member.name].values for member in self._description.members}
         return open_client(workload, self._checker.client_access(workload.asked_from, values))

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from meshkit_chaos.faults import Condition, OtherCertificate
-from meshkit_chaos.faults.member_impairment_types import CertificateVariant, Figure
+from meshkit_chaos.faults.conditions import CertificateVariant, Figure
 from meshkit_chaos.slo import Check, CheckResult, HttpCheck
 
 _VERIFY_ERRORS: Final[dict[CertificateVariant, tuple[int, str]]] = {

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from meshkit_chaos.clock import Clock
+from meshkit_chaos.base.clock import Clock
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.protocol import Environment
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 
 
 class SimulatedDriver(Driver):

@@ -15,18 +15,18 @@ from typing import Final, Literal
 
 import httpx2
 
-from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.http_tcp_command_checks import run_check
+from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.simulated.certificates import certificate_failure
-from meshkit_chaos.environments.kinds.simulated.cluster_model import Mesh, SimulatedLease, SimulatedMember
-from meshkit_chaos.environments.kinds.simulated.etcd_http_responses import PUT_PATH, SimulatedHttpClient, build_response
+from meshkit_chaos.environments.kinds.simulated.cluster import Mesh, SimulatedLease, SimulatedMember
+from meshkit_chaos.environments.kinds.simulated.http import PUT_PATH, SimulatedHttpClient, build_response
 from meshkit_chaos.environments.kinds.simulated.links import check_port_name
-from meshkit_chaos.environments.kinds.simulated.resource_fault_effects import request_delay_s, simulated_readings, write_delay_s
+from meshkit_chaos.environments.kinds.simulated.resources import request_delay_s, simulated_readings, write_delay_s
 from meshkit_chaos.environments.kinds.simulated.workload_store import MemberBehaviour, SimulatedClient, WorkloadStore
+from meshkit_chaos.environments.members.checks import run_check
 from meshkit_chaos.environments.protocol import WorkloadClient
-from meshkit_chaos.environments.secret_resolution import secret_reference
-from meshkit_chaos.environments.template_substitution import render, render_check
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.secrets.resolution import secret_reference
+from meshkit_chaos.environments.templates import render, render_check
 from meshkit_chaos.faults import (
     CONDITION_NAMES,
     FIRST_LEVERS,
@@ -42,16 +42,16 @@ from meshkit_chaos.faults import (
     Unshape,
     lever_name,
 )
-from meshkit_chaos.faults.member_action_types import EndRollout, RollOut, Stop
+from meshkit_chaos.faults.actions import EndRollout, RollOut, Stop
 from meshkit_chaos.plan import Capabilities
-from meshkit_chaos.run_journal.events import MemberUp
-from meshkit_chaos.run_journal.executable_info import SIMULATED
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SimulatedMesh
-from meshkit_chaos.scenario.lint.valid_template_variables import address_templates
-from meshkit_chaos.scenario.metrics_server_settings import certificate_templates
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, SimulatedMesh
+from meshkit_chaos.scenario.environment.settings import certificate_templates
+from meshkit_chaos.scenario.lint.template_names import address_templates
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
 from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.slo.workload import Workload
+from meshkit_chaos.verdict.journal.events import MemberUp
+from meshkit_chaos.verdict.journal.executables import SIMULATED
 
 _RESPONSE_TIME_S: Final = 0.001
 _REQUEST_TIMEOUT_S: Final = 5.0

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from meshkit_chaos.faults import LinkPolicy, PacketCounts, Shape, Unshape
-from meshkit_chaos.scenario.placeholder_validation import template_references
+from meshkit_chaos.scenario.templates import template_references
 from meshkit_chaos.slo import Check, HttpCheck, TcpCheck
 
 _PACKET_EVERY_NS: Final = 10 * 10**6

@@ -14,11 +14,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final
 
-from meshkit_chaos.clock import format_iso
-from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.settings_base_class import Channel
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.base.clock import format_iso
+from meshkit_chaos.notify.channels.context import SenderContext
+from meshkit_chaos.notify.channels.http import ChannelHttpClient, Reply, host_of, json_bytes
+from meshkit_chaos.notify.channels.protocol import RateLimit, RequestPreview, Sender
+from meshkit_chaos.notify.channels.send_only import SendOnlySender
+from meshkit_chaos.notify.channels.settings import Channel
+from meshkit_chaos.notify.messages.content import Message, Tone, sparkline
+from meshkit_chaos.notify.messages.truncation import MessageLimits, fit_message, sanitise_line, utf16_length
+from meshkit_chaos.notify.model import (
     Delivered,
     Delivery,
     MaybeDelivered,
@@ -27,11 +31,7 @@ from meshkit_chaos.notify.delivery_types import (
     Receipt,
     SendOutcome,
 )
-from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply, host_of, json_bytes
-from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message, sanitise_line, utf16_length
-from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
-from meshkit_chaos.notify.sparkline import Message, Tone, sparkline
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.scenario.environment.settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 LASTING: Final = "36h"

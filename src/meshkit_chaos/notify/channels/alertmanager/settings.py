@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshkit_chaos.notify.channels.alertmanager.sender import LASTING, Alertmanager
-from meshkit_chaos.notify.channels.common_yaml_keys import (
+from meshkit_chaos.notify.channels.keys import (
     ChannelKeys,
     Secret,
     Url,
@@ -12,9 +12,9 @@ from meshkit_chaos.notify.channels.common_yaml_keys import (
     to_base_url,
     to_secret_ref,
 )
+from meshkit_chaos.scenario.yaml.field_types import Line, PositiveDuration, optional_key, required_key
+from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.yaml_loading.field_types import Line, PositiveDuration, optional_key, required_key
-from meshkit_chaos.yaml_loading.problem_collector import Location
 
 
 class AlertmanagerText(ChannelKeys):

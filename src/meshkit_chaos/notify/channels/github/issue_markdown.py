@@ -10,8 +10,8 @@ import re
 from collections.abc import Sequence
 from typing import Final, assert_never
 
-from meshkit_chaos.notify.ticket_text import TextBlock, TextSpan, fit_blocks
-from meshkit_chaos.report.text_escaping import escape_markdown, escape_unprintable, one_line
+from meshkit_chaos.base.escaping import escape_markdown, escape_unprintable, one_line
+from meshkit_chaos.notify.tickets.text import TextBlock, TextSpan, fit_blocks
 
 MAX_CHARS: Final = 65_536
 """GitHub's limit for the body of an issue. We count UTF-16 units, which are never fewer than its characters."""

@@ -14,20 +14,20 @@ from typing import Any, ClassVar, Final
 
 import msgspec
 
-from meshkit_chaos.clock import format_iso
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.base.clock import format_iso
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.base.escaping import one_line, truncate
+from meshkit_chaos.notify.channels.context import SenderContext
 from meshkit_chaos.notify.channels.github.issue_markdown import MAX_CHARS, parse_handle, render_issue_text, utf16_length
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.settings_base_class import Channel
-from meshkit_chaos.notify.delivery_types import MaybeDelivered, Rejected, RetryLater
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
-from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply, host_of, json_bytes
-from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
-from meshkit_chaos.notify.ticket_lifecycle import TrackerTicket
-from meshkit_chaos.notify.ticket_sender import CreatedTicket, TicketDraft, TicketSender, TrackerError
-from meshkit_chaos.notify.ticket_text import TextBlock, TrackerOwner, has_ticket_marker, ticket_label
-from meshkit_chaos.report.text_escaping import one_line, truncate
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.notify.channels.http import ChannelHttpClient, Reply, host_of, json_bytes
+from meshkit_chaos.notify.channels.protocol import RateLimit, RequestPreview, Sender
+from meshkit_chaos.notify.channels.settings import Channel
+from meshkit_chaos.notify.model import MaybeDelivered, Rejected, RetryLater
+from meshkit_chaos.notify.routes.settings import Owner
+from meshkit_chaos.notify.tickets.lifecycle import TrackerTicket
+from meshkit_chaos.notify.tickets.sender import CreatedTicket, TicketDraft, TicketSender, TrackerError
+from meshkit_chaos.notify.tickets.text import TextBlock, TrackerOwner, has_ticket_marker, ticket_label
+from meshkit_chaos.scenario.environment.settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 API: Final = "https://api.github.com"

@@ -10,8 +10,8 @@ import json
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, assert_never
 
-from meshkit_chaos.notify.ticket_text import TextBlock, TextSpan, fit_blocks
-from meshkit_chaos.report.text_escaping import escape_unprintable
+from meshkit_chaos.base.escaping import escape_unprintable
+from meshkit_chaos.notify.tickets.text import TextBlock, TextSpan, fit_blocks
 
 MAX_CHARS: Final = 32_767
 """Jira's limit for a text field. Whether markup counts is not documented, so we count all of the JSON."""

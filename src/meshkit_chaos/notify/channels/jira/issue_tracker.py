@@ -20,18 +20,18 @@ from urllib.parse import quote
 
 from msgspec import structs
 
+from meshkit_chaos.base.escaping import one_line, truncate
+from meshkit_chaos.notify.channels.context import SenderContext
+from meshkit_chaos.notify.channels.http import ChannelHttpClient, HttpResult, Reply, host_of, json_bytes
 from meshkit_chaos.notify.channels.jira import atlassian_document
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.settings_base_class import Channel
-from meshkit_chaos.notify.delivery_types import MaybeDelivered, Rejected, RetryLater
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
-from meshkit_chaos.notify.http_client import ChannelHttpClient, HttpResult, Reply, host_of, json_bytes
-from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
-from meshkit_chaos.notify.ticket_lifecycle import TrackerTicket
-from meshkit_chaos.notify.ticket_sender import CreatedTicket, TicketDraft, TicketSender, TrackerError
-from meshkit_chaos.notify.ticket_text import TextBlock, TrackerOwner, ticket_label
-from meshkit_chaos.report.text_escaping import one_line, truncate
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.notify.channels.protocol import RateLimit, RequestPreview, Sender
+from meshkit_chaos.notify.channels.settings import Channel
+from meshkit_chaos.notify.model import MaybeDelivered, Rejected, RetryLater
+from meshkit_chaos.notify.routes.settings import Owner
+from meshkit_chaos.notify.tickets.lifecycle import TrackerTicket
+from meshkit_chaos.notify.tickets.sender import CreatedTicket, TicketDraft, TicketSender, TrackerError
+from meshkit_chaos.notify.tickets.text import TextBlock, TrackerOwner, ticket_label
+from meshkit_chaos.scenario.environment.settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 LABELS: Final = ("chaos",)

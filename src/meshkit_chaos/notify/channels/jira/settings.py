@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from meshkit_chaos.notify.channels.common_yaml_keys import ChannelKeys, Names, Secret, Url, lint_url, to_base_url, to_secret_ref
 from meshkit_chaos.notify.channels.jira.issue_tracker import LABELS, LAG, Jira
+from meshkit_chaos.notify.channels.keys import ChannelKeys, Names, Secret, Url, lint_url, to_base_url, to_secret_ref
+from meshkit_chaos.scenario.yaml.field_types import Line, PositiveDuration, optional_key, required_key
+from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.yaml_loading.field_types import Line, PositiveDuration, optional_key, required_key
-from meshkit_chaos.yaml_loading.problem_collector import Location
 
 
 class JiraText(ChannelKeys):

@@ -19,19 +19,19 @@ from urllib.parse import quote_plus
 
 from msgspec import structs
 
-from meshkit_chaos.clock import Clock
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.network.member_http_clients import tls_context
-from meshkit_chaos.notify.channels.mail.body_rendering import MAX_BYTES, MailText, render_mail
-from meshkit_chaos.notify.channels.mail.smtp_client import AccessTokens, FixedAccessToken, SmtpClient, TokenEndpoint
-from meshkit_chaos.notify.channels.mail_address import parse_mail_address
-from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.settings_base_class import Channel
-from meshkit_chaos.notify.delivery_types import Delivered, Delivery, NotifyAction, SendOutcome
-from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
-from meshkit_chaos.scenario.owner_and_tag_matching import name_key
+from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.network.http_clients import tls_context
+from meshkit_chaos.notify.channels.context import SenderContext
+from meshkit_chaos.notify.channels.mail.address import parse_mail_address
+from meshkit_chaos.notify.channels.mail.body import MAX_BYTES, MailText, render_mail
+from meshkit_chaos.notify.channels.mail.smtp import AccessTokens, FixedAccessToken, SmtpClient, TokenEndpoint
+from meshkit_chaos.notify.channels.protocol import RateLimit, RequestPreview, Sender
+from meshkit_chaos.notify.channels.send_only import SendOnlySender
+from meshkit_chaos.notify.channels.settings import Channel
+from meshkit_chaos.notify.model import Delivered, Delivery, NotifyAction, SendOutcome
+from meshkit_chaos.scenario.environment.settings import SecretRef
+from meshkit_chaos.scenario.owners import name_key
 from meshkit_chaos.slo import Duration
 
 Security = Literal["tls", "starttls", "none"]

@@ -6,8 +6,8 @@ from typing import Annotated, Final
 
 from pydantic import BeforeValidator, Field
 
-from meshkit_chaos.errors import Severity
-from meshkit_chaos.notify.channels.common_yaml_keys import (
+from meshkit_chaos.base.errors import Severity
+from meshkit_chaos.notify.channels.keys import (
     ChannelKeys,
     Names,
     Secret,
@@ -18,11 +18,11 @@ from meshkit_chaos.notify.channels.common_yaml_keys import (
     reject_literal_secret,
     to_secret_ref,
 )
+from meshkit_chaos.notify.channels.mail.address import parse_mail_address
 from meshkit_chaos.notify.channels.mail.sender import DEFAULT_SECURITY, Email, Security
-from meshkit_chaos.notify.channels.mail_address import parse_mail_address
-from meshkit_chaos.yaml_loading.field_types import Line, optional_key, required_key
-from meshkit_chaos.yaml_loading.problem_collector import Location
-from meshkit_chaos.yaml_loading.strict_model import StrictModel
+from meshkit_chaos.scenario.yaml.field_types import Line, optional_key, required_key
+from meshkit_chaos.scenario.yaml.problems import Location
+from meshkit_chaos.scenario.yaml.strict_model import StrictModel
 
 _DEFAULT_PORTS: Final[dict[Security, int]] = {"starttls": 587, "tls": 465, "none": 25}
 

@@ -14,10 +14,10 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
-from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message, sanitise_line, truncate_utf16, utf16_length
-from meshkit_chaos.notify.sparkline import Link, Message, Point, Section, Tone, format_trend_values
-from meshkit_chaos.scenario.owner_and_tag_matching import name_key
+from meshkit_chaos.notify.messages.content import Link, Message, Point, Section, Tone, format_trend_values
+from meshkit_chaos.notify.messages.truncation import MessageLimits, fit_message, sanitise_line, truncate_utf16, utf16_length
+from meshkit_chaos.notify.routes.settings import Owner
+from meshkit_chaos.scenario.owners import name_key
 
 MAX_CHARS: Final = 12_000
 MARKS: Final[dict[Tone, str]] = {"good": "✅", "bad": "❌", "unsure": "❔", "neutral": "▪️"}

@@ -13,10 +13,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal
 
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.settings_base_class import Channel
+from meshkit_chaos.notify.channels.context import SenderContext
+from meshkit_chaos.notify.channels.http import ChannelHttpClient, Reply
+from meshkit_chaos.notify.channels.protocol import RateLimit, RequestPreview, Sender
+from meshkit_chaos.notify.channels.settings import Channel
 from meshkit_chaos.notify.channels.slack.block_kit import MAX_CHARS, build_mentions, render_slack_message
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.notify.model import (
     Delivered,
     Delivery,
     Found,
@@ -30,10 +32,8 @@ from meshkit_chaos.notify.delivery_types import (
     RetryLater,
     SendOutcome,
 )
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
-from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply
-from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.notify.routes.settings import Owner
+from meshkit_chaos.scenario.environment.settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 API: Final = "https://slack.com/api"

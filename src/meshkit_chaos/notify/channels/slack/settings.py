@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from meshkit_chaos.notify.channels.common_yaml_keys import ChannelKeys, Secret, Url, lint_url, to_base_url, to_secret_ref
+from meshkit_chaos.notify.channels.keys import ChannelKeys, Secret, Url, lint_url, to_base_url, to_secret_ref
 from meshkit_chaos.notify.channels.slack.sender import API, SlackBot
-from meshkit_chaos.yaml_loading.field_types import Line, optional_key, required_key
-from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.scenario.yaml.field_types import Line, optional_key, required_key
+from meshkit_chaos.scenario.yaml.problems import Location
 
 
 class SlackText(ChannelKeys):

@@ -11,15 +11,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
-from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender, read_secret_url
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.settings_base_class import Channel
+from meshkit_chaos.notify.channels.context import SenderContext
+from meshkit_chaos.notify.channels.http import ChannelHttpClient, Reply, host_of
+from meshkit_chaos.notify.channels.protocol import RateLimit, RequestPreview, Sender
+from meshkit_chaos.notify.channels.send_only import SendOnlySender, read_secret_url
+from meshkit_chaos.notify.channels.settings import Channel
 from meshkit_chaos.notify.channels.slack.block_kit import MAX_CHARS, SlackContent, build_mentions, render_slack_message
-from meshkit_chaos.notify.delivery_types import Delivered, Delivery, MaybeDelivered, NotifyAction, Receipt, SendOutcome
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
-from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply, host_of
-from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.notify.model import Delivered, Delivery, MaybeDelivered, NotifyAction, Receipt, SendOutcome
+from meshkit_chaos.notify.routes.settings import Owner
+from meshkit_chaos.scenario.environment.settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 

@@ -15,11 +15,11 @@ from typing import Any, Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.notify.channels.mail_address import strip_display_name
-from meshkit_chaos.notify.grouping_and_reminder_thresholds import Owner
-from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message, sanitise_line
-from meshkit_chaos.notify.sparkline import Message, Point, Section, Tone, format_trend_values
-from meshkit_chaos.scenario.owner_and_tag_matching import name_key
+from meshkit_chaos.notify.channels.mail.address import strip_display_name
+from meshkit_chaos.notify.messages.content import Message, Point, Section, Tone, format_trend_values
+from meshkit_chaos.notify.messages.truncation import MessageLimits, fit_message, sanitise_line
+from meshkit_chaos.notify.routes.settings import Owner
+from meshkit_chaos.scenario.owners import name_key
 
 MAX_BYTES: Final = 20_000
 CARD_VERSION: Final = "1.4"

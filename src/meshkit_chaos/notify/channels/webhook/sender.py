@@ -15,11 +15,15 @@ from typing import Any, ClassVar, Final, Literal
 
 import msgspec
 
-from meshkit_chaos.clock import format_iso
-from meshkit_chaos.notify.channels.send_only_sender import SendOnlySender, read_secret_url
-from meshkit_chaos.notify.channels.sender_context import SenderContext
-from meshkit_chaos.notify.channels.settings_base_class import Channel
-from meshkit_chaos.notify.delivery_types import (
+from meshkit_chaos.base.clock import format_iso
+from meshkit_chaos.notify.channels.context import SenderContext
+from meshkit_chaos.notify.channels.http import ChannelHttpClient, Reply, host_of, json_bytes
+from meshkit_chaos.notify.channels.protocol import RateLimit, RequestPreview, Sender
+from meshkit_chaos.notify.channels.send_only import SendOnlySender, read_secret_url
+from meshkit_chaos.notify.channels.settings import Channel
+from meshkit_chaos.notify.messages.content import Message
+from meshkit_chaos.notify.messages.truncation import MessageLimits, fit_message, sanitise_line, sanitise_text
+from meshkit_chaos.notify.model import (
     Delivered,
     Delivery,
     MaybeDelivered,
@@ -29,12 +33,8 @@ from meshkit_chaos.notify.delivery_types import (
     SendOutcome,
     Ticket,
 )
-from meshkit_chaos.notify.http_client import ChannelHttpClient, Reply, host_of, json_bytes
-from meshkit_chaos.notify.message_truncation import MessageLimits, fit_message, sanitise_line, sanitise_text
-from meshkit_chaos.notify.sender_protocol import RateLimit, RequestPreview, Sender
 from meshkit_chaos.notify.signing import HEADER, signature
-from meshkit_chaos.notify.sparkline import Message
-from meshkit_chaos.scenario.metrics_server_settings import SecretRef
+from meshkit_chaos.scenario.environment.settings import SecretRef
 from meshkit_chaos.slo import Duration
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from meshkit_chaos.notify.channels.common_yaml_keys import ChannelKeys, Secret, to_secret_ref
+from meshkit_chaos.notify.channels.keys import ChannelKeys, Secret, to_secret_ref
 from meshkit_chaos.notify.channels.webhook.sender import Webhook
-from meshkit_chaos.yaml_loading.field_types import required_key
+from meshkit_chaos.scenario.yaml.field_types import required_key
 
 
 class WebhookText(ChannelKeys):

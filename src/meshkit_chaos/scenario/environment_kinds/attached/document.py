@@ -12,13 +12,20 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.faults import LeverName
-from meshkit_chaos.scenario.environment_file_model import (
+from meshkit_chaos.scenario.builders.members import (
+    build_members,
+    lint_member_keys,
+    lint_members,
+    lint_ports,
+    members_with_overrides,
+)
+from meshkit_chaos.scenario.environment.model import (
     EnvironmentDescription,
     LeverCommand,
     MemberDescription,
     ObserveSettings,
 )
-from meshkit_chaos.scenario.environment_kinds.attached.yaml_schema import (
+from meshkit_chaos.scenario.environment_kinds.attached.schema import (
     AskText,
     AttachedText,
     InjectingLeverText,
@@ -29,19 +36,12 @@ from meshkit_chaos.scenario.environment_kinds.attached.yaml_schema import (
     observe_settings_for,
 )
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS
-from meshkit_chaos.scenario.health_check_lint import lint_check, lint_template
-from meshkit_chaos.scenario.lint.valid_template_variables import secret_vars_of, template_names_of
-from meshkit_chaos.scenario.placeholder_validation import TemplateNames
-from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import KindFileFormat
-from meshkit_chaos.scenario.yaml_to_model.environment_members import (
-    build_members,
-    lint_member_keys,
-    lint_members,
-    lint_ports,
-    members_with_overrides,
-)
-from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
-from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.scenario.lint.checks import lint_check, lint_template
+from meshkit_chaos.scenario.lint.template_names import secret_vars_of, template_names_of
+from meshkit_chaos.scenario.schema.environment import KindFileFormat
+from meshkit_chaos.scenario.templates import TemplateNames
+from meshkit_chaos.scenario.yaml.bindings import build_value
+from meshkit_chaos.scenario.yaml.problems import Location
 
 _UNDO_LEVERS: Final[dict[LeverName, LeverName]] = {"kill": "start", "stop": "start", "pause": "resume"}
 _HOST_TEMPLATE_NAMES: Final = TemplateNames(

@@ -6,10 +6,10 @@ from collections.abc import Collection
 from typing import Final
 
 from meshkit_chaos.faults import CONDITION_NAMES, ConditionName, LeverName
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, EnvironmentKind
 from meshkit_chaos.scenario.environment_kinds.process.kind import required_setting
-from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES
+from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
 
 COMMAND_LEVERS: Final[frozenset[LeverName]] = frozenset(LIFECYCLE_LEVERS)
 """The actions that an attached environment can define with commands, under its ``levers`` key."""

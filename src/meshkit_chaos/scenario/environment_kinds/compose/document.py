@@ -11,24 +11,8 @@ from typing import Final, TypeVar
 
 from msgspec import structs
 
-from meshkit_chaos.scenario.environment_file_model import (
-    ClientDescription,
-    DependencyDescription,
-    EnvironmentDescription,
-    MemberDescription,
-)
-from meshkit_chaos.scenario.environment_kinds.compose.settings import DEFAULT_STOP_TIMEOUT, ComposeSettings
-from meshkit_chaos.scenario.environment_kinds.compose.yaml_schema import (
-    ClientServiceText,
-    ComposeText,
-    OtherServiceText,
-    ReplicatedMembers,
-)
-from meshkit_chaos.scenario.health_check_lint import lint_check, lint_template, lint_url
-from meshkit_chaos.scenario.lint.valid_template_variables import template_names_of
-from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBERS, CountedMembers, KindFileFormat, MemberText
-from meshkit_chaos.scenario.yaml_to_model.binaries import build_binary_descriptions, lint_command
-from meshkit_chaos.scenario.yaml_to_model.environment_members import (
+from meshkit_chaos.scenario.builders.binaries import build_binary_descriptions, lint_command
+from meshkit_chaos.scenario.builders.members import (
     build_members,
     build_membership,
     lint_member_keys,
@@ -36,8 +20,24 @@ from meshkit_chaos.scenario.yaml_to_model.environment_members import (
     lint_ports,
     members_with_overrides,
 )
-from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
-from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.scenario.environment.model import (
+    ClientDescription,
+    DependencyDescription,
+    EnvironmentDescription,
+    MemberDescription,
+)
+from meshkit_chaos.scenario.environment_kinds.compose.schema import (
+    ClientServiceText,
+    ComposeText,
+    OtherServiceText,
+    ReplicatedMembers,
+)
+from meshkit_chaos.scenario.environment_kinds.compose.settings import DEFAULT_STOP_TIMEOUT, ComposeSettings
+from meshkit_chaos.scenario.lint.checks import lint_check, lint_template, lint_url
+from meshkit_chaos.scenario.lint.template_names import template_names_of
+from meshkit_chaos.scenario.schema.environment import MAX_MEMBERS, CountedMembers, KindFileFormat, MemberText
+from meshkit_chaos.scenario.yaml.bindings import build_value
+from meshkit_chaos.scenario.yaml.problems import Location
 
 NonMember = TypeVar("NonMember", ClientDescription, DependencyDescription)
 

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
-from meshkit_chaos.faults.link_impairment_spec import container_policy_limitation
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.faults.link_policy import container_policy_limitation
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.compose.settings import ComposeSettings
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, MEMBERSHIP_LEVERS, EnvironmentKind
 from meshkit_chaos.scenario.model import PlanRejection, Scenario

@@ -6,8 +6,8 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from meshkit_chaos.json_codec import to_json_data
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.json_codec import to_json_data
 
 HELPER_IMAGE: Final = "meshkit-chaos-helper:1"
 """The image that injects network faults. It is built on first use, so a changed recipe needs a new tag."""
@@ -23,7 +23,7 @@ class ComposeSettings(Struct, frozen=True, kw_only=True):
     client with a command, the container that runs the command. ``shared`` lists the paths and volumes that a run must not copy.
     ``host_ports`` lists the ports of the host that services connect to, and is None if the file does not declare them.
     ``fixed_stop_timeout`` is true if the file sets ``stop_within``, which then overrides ``stop_grace_period``.
-    ``built_images`` holds the images that were built from a commit, by service. They replace the services' ``build``.
+    ``project.images`` holds the images that were built from a commit, by service. They replace the services' ``build``.
     """
 
     files: tuple[str, ...] = ()

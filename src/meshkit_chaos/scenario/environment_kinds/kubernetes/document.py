@@ -8,7 +8,17 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.scenario.environment_file_model import DependencyDescription, EnvironmentDescription, MemberDescription
+from meshkit_chaos.scenario.builders.members import lint_ports
+from meshkit_chaos.scenario.environment.model import DependencyDescription, EnvironmentDescription, MemberDescription
+from meshkit_chaos.scenario.environment_kinds.kubernetes.schema import (
+    ASSUMED_COUNT,
+    DEFAULT_HOST,
+    DEFAULT_LEVER_TIMEOUT,
+    DEFAULT_STOP_TIMEOUT,
+    DependencyWorkloadText,
+    KubernetesText,
+    WorkloadText,
+)
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     MAX_NAME_LENGTH,
     POD_TEMPLATES,
@@ -20,22 +30,12 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     invalid_namespace_reason,
     kubernetes_settings_of,
 )
-from meshkit_chaos.scenario.environment_kinds.kubernetes.yaml_schema import (
-    ASSUMED_COUNT,
-    DEFAULT_HOST,
-    DEFAULT_LEVER_TIMEOUT,
-    DEFAULT_STOP_TIMEOUT,
-    DependencyWorkloadText,
-    KubernetesText,
-    WorkloadText,
-)
-from meshkit_chaos.scenario.health_check_lint import lint_template
-from meshkit_chaos.scenario.lint.valid_template_variables import secret_vars_of
-from meshkit_chaos.scenario.placeholder_validation import TemplateNames, template_references
-from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import MAX_MEMBERS, KindFileFormat
-from meshkit_chaos.scenario.yaml_to_model.environment_members import lint_ports
-from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
-from meshkit_chaos.yaml_loading.problem_collector import Location
+from meshkit_chaos.scenario.lint.checks import lint_template
+from meshkit_chaos.scenario.lint.template_names import secret_vars_of
+from meshkit_chaos.scenario.schema.environment import MAX_MEMBERS, KindFileFormat
+from meshkit_chaos.scenario.templates import TemplateNames, template_references
+from meshkit_chaos.scenario.yaml.bindings import build_value
+from meshkit_chaos.scenario.yaml.problems import Location
 
 _PER_MEMBER_TEMPLATES: Final = ("member.name", "member.index")
 

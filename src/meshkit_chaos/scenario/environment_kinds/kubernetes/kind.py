@@ -11,8 +11,8 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.faults import ConditionName, LeverName, LinkPolicy
-from meshkit_chaos.faults.link_impairment_spec import container_policy_limitation
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.faults.link_policy import container_policy_limitation
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, EnvironmentKind
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     IMAGE_PULL_TIMEOUT,
@@ -23,7 +23,7 @@ from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import (
     with_member_count,
 )
 from meshkit_chaos.scenario.model import FaultStep
-from meshkit_chaos.scenario.placeholder_validation import MEMBER_TEMPLATES
+from meshkit_chaos.scenario.templates import MEMBER_TEMPLATES
 from meshkit_chaos.slo import Duration
 
 

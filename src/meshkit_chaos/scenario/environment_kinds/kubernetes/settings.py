@@ -7,9 +7,9 @@ from typing import Any, Final, Literal
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.json_codec import to_json_data
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.slo import Duration
+from meshkit_chaos.slo.json_codec import to_json_data
 
 WorkloadKind = Literal["statefulset", "deployment"]
 ConnectionMethod = Literal["auto", "proxy", "port-forward", "direct"]

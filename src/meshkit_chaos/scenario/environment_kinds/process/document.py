@@ -10,29 +10,8 @@ from typing import Final
 from msgspec import structs
 
 from meshkit_chaos.faults import SWITCH
-from meshkit_chaos.scenario.environment_file_model import (
-    ClientDescription,
-    EnvironmentDescription,
-    MemberDescription,
-    NetworkSettings,
-    ProgramDescription,
-)
-from meshkit_chaos.scenario.environment_kinds.process.backing_service_settings_loader import (
-    UNSAFE_PATH,
-    build_clients,
-    build_dependencies,
-    lint_clients,
-    lint_dependencies,
-    lint_files,
-)
-from meshkit_chaos.scenario.environment_kinds.process.yaml_schema import CertificatesText, ProcessText
-from meshkit_chaos.scenario.health_check_lint import lint_template
-from meshkit_chaos.scenario.lint.valid_template_variables import secret_vars_of, template_names_of
-from meshkit_chaos.scenario.metrics_server_settings import DEFAULT_FILES, KEY, PFX, CertificateSettings
-from meshkit_chaos.scenario.placeholder_validation import TemplateNames
-from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import KindFileFormat, MemberText
-from meshkit_chaos.scenario.yaml_to_model.binaries import build_binary_descriptions, lint_command
-from meshkit_chaos.scenario.yaml_to_model.environment_members import (
+from meshkit_chaos.scenario.builders.binaries import build_binary_descriptions, lint_command
+from meshkit_chaos.scenario.builders.members import (
     build_members,
     build_membership,
     lint_member_keys,
@@ -40,9 +19,30 @@ from meshkit_chaos.scenario.yaml_to_model.environment_members import (
     lint_ports,
     members_with_overrides,
 )
+from meshkit_chaos.scenario.environment.model import (
+    ClientDescription,
+    EnvironmentDescription,
+    MemberDescription,
+    NetworkSettings,
+    ProgramDescription,
+)
+from meshkit_chaos.scenario.environment.settings import DEFAULT_FILES, KEY, PFX, CertificateSettings
+from meshkit_chaos.scenario.environment_kinds.process.programs import (
+    UNSAFE_PATH,
+    build_clients,
+    build_dependencies,
+    lint_clients,
+    lint_dependencies,
+    lint_files,
+)
+from meshkit_chaos.scenario.environment_kinds.process.schema import CertificatesText, ProcessText
+from meshkit_chaos.scenario.lint.checks import lint_template
+from meshkit_chaos.scenario.lint.template_names import secret_vars_of, template_names_of
+from meshkit_chaos.scenario.schema.environment import KindFileFormat, MemberText
+from meshkit_chaos.scenario.templates import TemplateNames
+from meshkit_chaos.scenario.yaml.bindings import build_value
+from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value
-from meshkit_chaos.yaml_loading.problem_collector import Location
 
 _UNSAFE_PATH: Final = re.compile(r"^[/\\~]|(^|/)\.\.?(/|$)|/$|\\|\$\{")
 _MIN_LIFETIME: Final = Duration(60 * 10**9)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from meshkit_chaos.faults import CONDITION_NAMES, ConditionName, LeverName, LinkPolicy, beyond_netem
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, MEMBERSHIP_LEVERS, EnvironmentKind
 
 

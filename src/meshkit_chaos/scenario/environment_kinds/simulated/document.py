@@ -6,16 +6,16 @@ from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription, SimulatedMesh
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription, SimulatedMesh
 from meshkit_chaos.scenario.environment_kinds.process.document import build_programs, lint_programs
-from meshkit_chaos.scenario.environment_kinds.process.yaml_schema import ProcessText
-from meshkit_chaos.scenario.yaml_schema.shared_environment_keys import KindFileFormat
-from meshkit_chaos.scenario.yaml_schema.simulated_lease import LeaseText, lint_lease
+from meshkit_chaos.scenario.environment_kinds.process.schema import ProcessText
+from meshkit_chaos.scenario.schema.environment import KindFileFormat
+from meshkit_chaos.scenario.schema.lease import LeaseText, lint_lease
+from meshkit_chaos.scenario.yaml.bindings import build_value, field_default
+from meshkit_chaos.scenario.yaml.field_types import PositiveDuration, optional_key
+from meshkit_chaos.scenario.yaml.problems import Location
+from meshkit_chaos.scenario.yaml.strict_model import StrictModel
 from meshkit_chaos.slo import Duration
-from meshkit_chaos.yaml_loading.field_types import PositiveDuration, optional_key
-from meshkit_chaos.yaml_loading.key_to_field_bindings import build_value, field_default
-from meshkit_chaos.yaml_loading.problem_collector import Location
-from meshkit_chaos.yaml_loading.strict_model import StrictModel
 
 
 class SimulatedText(StrictModel):

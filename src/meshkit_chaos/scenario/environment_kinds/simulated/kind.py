@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from meshkit_chaos.faults import CONDITION_NAMES, ConditionName, LeverName
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kind import LIFECYCLE_LEVERS, LINK_LEVERS, MEMBERSHIP_LEVERS, EnvironmentKind
 from meshkit_chaos.scenario.model import PlanRejection, Scenario
 from meshkit_chaos.slo import Duration

@@ -12,20 +12,20 @@ import contextlib
 from collections.abc import Mapping
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, gather_all
-from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh_links import (
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh import (
     ChaosObjects,
     build_pod_selector,
     format_whole_seconds,
 )
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import ActionContext, fail_after, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.actions.network_faults import LINKS_NOTE
 from meshkit_chaos.environments.kinds.kubernetes.actions.process_faults import PodProcesses
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import is_limited
 from meshkit_chaos.environments.kinds.kubernetes.actions.restart_backoff import is_replaceable, skip_backoff, starts_soon
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import POD_CHAOS, PODS, WORKLOADS, KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import HELD_SUFFIX, SIGKILL_EXIT_CODE, MemberPod
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import POD_CHAOS, PODS, WORKLOADS, KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import HELD_SUFFIX, SIGKILL_EXIT_CODE, MemberPod
 from meshkit_chaos.slo import Duration
 
 _REPLICAS_NOTE: Final = "replicas"

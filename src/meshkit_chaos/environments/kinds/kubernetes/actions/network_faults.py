@@ -13,16 +13,18 @@ from typing import Final
 
 from msgspec import Struct, structs
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, gather_all
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, SERVICES, dig
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import ActionContext, gather_all
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, SERVICES, dig
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher, container_state, find_helpers
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import build_network_helper
 from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperGone, HelperSession
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
-from meshkit_chaos.environments.kinds.kubernetes.service_connections import cluster_addresses, services_of, target_ports
-from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import (
+from meshkit_chaos.environments.kinds.kubernetes.lease import decode_notes
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
+from meshkit_chaos.environments.kinds.kubernetes.pods.services import cluster_addresses, services_of, target_ports
+from meshkit_chaos.environments.link_rules.helper import count_packets, find_detour
+from meshkit_chaos.environments.link_rules.rules import (
     InstalledRules,
     LinkEndpoint,
     LinkLayer,
@@ -30,11 +32,9 @@ from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import (
     build_update_commands,
     parse_installed_rules,
 )
-from meshkit_chaos.environments.link_rules.packet_counters import count_packets, find_detour
-from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import PacketCounts, Shape
-from meshkit_chaos.faults.link_impairment_spec import container_policy_limitation
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.faults.link_policy import container_policy_limitation
+from meshkit_chaos.slo.json_codec import encode
 
 LINKS_NOTE: Final = "links"
 _KILLED_EXIT_CODE: Final = 137

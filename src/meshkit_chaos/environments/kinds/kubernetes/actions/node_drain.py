@@ -9,15 +9,15 @@ from typing import Final
 
 from msgspec import Struct
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after, gather_all
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import ActionContext, fail_after, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.actions.kill_and_stop import evict
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import NODES, PODS, dig, name_of
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import NODES, PODS, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.lease import decode_notes
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
 from meshkit_chaos.faults import Reading
-from meshkit_chaos.faults.member_impairment_types import DrainScope, Figure
-from meshkit_chaos.json_codec import encode
+from meshkit_chaos.faults.conditions import DrainScope, Figure
+from meshkit_chaos.slo.json_codec import encode
 
 _NOTE: Final = "drains"
 _ZONE_LABEL: Final = "topology.kubernetes.io/zone"

@@ -13,16 +13,16 @@ from collections.abc import Mapping
 from importlib.resources import files
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import (
     ActionContext,
     fail_after,
     gather_all,
     read_metadata,
 )
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
 from meshkit_chaos.slo import Duration
 
 FROZEN: Final = "frozen"

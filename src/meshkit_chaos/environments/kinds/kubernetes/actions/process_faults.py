@@ -17,8 +17,9 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, gather_all
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import ActionContext, gather_all
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
 from meshkit_chaos.environments.kinds.kubernetes.injector.image_check import lacks_python
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import (
     HelperLauncher,
@@ -33,9 +34,8 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     build_process_helper,
 )
 from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperGone, HelperSession
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.lease import decode_notes
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
 from meshkit_chaos.slo import Duration
 
 _NOTE_PREFIX: Final = "frozen-"

@@ -19,16 +19,16 @@ from typing import Final
 import msgspec
 from msgspec import Struct, structs
 
-from meshkit_chaos.environments.expected_limits import OUTSIDE_LIMIT, ExpectedLimits
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import (
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import ActionContext, fail_after
+from meshkit_chaos.environments.kinds.kubernetes.actions.usage import (
     CgroupSample,
     MeteredSpan,
     PodMeter,
     PodMeters,
 )
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     POD_METRICS,
     PODS,
     KubeObject,
@@ -36,11 +36,11 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
     parse_quantity,
 )
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import running_helper_ids
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.lease import decode_notes
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
+from meshkit_chaos.environments.members.limits import OUTSIDE_LIMIT, ExpectedLimits
 from meshkit_chaos.faults import CpuLimit, MemoryLimit, Reading
-from meshkit_chaos.faults.member_impairment_types import Figure
+from meshkit_chaos.faults.conditions import Figure
 
 _NOTE_PREFIX: Final = "limits-"
 _UNREPLACED: Final = "a limit that the node may keep until the pod is deleted"

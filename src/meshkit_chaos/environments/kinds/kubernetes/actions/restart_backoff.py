@@ -15,12 +15,12 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import ActionContext
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import Resources, container_key
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, parse_quantity
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.environments.kinds.kubernetes.namespace_lock_lease import decode_notes
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, KubeObject, dig, parse_quantity
+from meshkit_chaos.environments.kinds.kubernetes.lease import decode_notes
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
 
 _NOTE_PREFIX: Final = "requests-"
 _LONGEST_WAIT_S: Final = 15.0

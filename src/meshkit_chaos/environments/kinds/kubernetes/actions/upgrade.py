@@ -16,9 +16,12 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct, structs
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import LABEL_PREFIX, ActionContext, fail_after
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import (
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import EnvironmentProblem, FailedStart
+from meshkit_chaos.base.redaction.redactor import Redactor
+from meshkit_chaos.environments.binaries.version_overrides import images_at_version
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import LABEL_PREFIX, ActionContext, fail_after
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     PODS,
     REPLICA_SETS,
     WORKLOADS,
@@ -26,15 +29,12 @@ from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types impor
     dig,
     name_of,
 )
-from meshkit_chaos.environments.kinds.kubernetes.logs import fetch_log_tail
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod, default_container
-from meshkit_chaos.environments.version_overrides import images_at_version
-from meshkit_chaos.errors import EnvironmentProblem, FailedStart
-from meshkit_chaos.faults.member_action_types import Version
-from meshkit_chaos.redaction.redactor import Redactor
-from meshkit_chaos.run_journal.events import MemberUp
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
+from meshkit_chaos.environments.kinds.kubernetes.pods.logs import fetch_log_tail
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod, default_container
+from meshkit_chaos.faults.actions import Version
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import MemberGroup
+from meshkit_chaos.verdict.journal.events import MemberUp
 
 # Has a Deployment's controller replace its pods, as ``kubectl set image`` and ``kubectl rollout restart`` do.
 #

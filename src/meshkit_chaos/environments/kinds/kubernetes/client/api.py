@@ -18,12 +18,12 @@ from urllib.parse import urlencode
 import httpx2
 import msgspec
 
-from meshkit_chaos.clock import Clock
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig, group_path, name_of
-from meshkit_chaos.environments.kinds.kubernetes.client.credentials import ApiConnection
+from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.base.retry_after import retry_after_seconds
+from meshkit_chaos.environments.kinds.kubernetes.client.connection import ApiConnection
 from meshkit_chaos.environments.kinds.kubernetes.client.kubeconfig import KubeContext
-from meshkit_chaos.errors import EnvironmentProblem
-from meshkit_chaos.retry_after import retry_after_seconds
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, dig, group_path, name_of
 
 DRY_RUN: Final = {"dryRun": "All"}
 _MAX_ATTEMPTS: Final = 3

@@ -15,7 +15,7 @@ import msgspec
 import yaml
 from msgspec import Struct, field, structs
 
-from meshkit_chaos.errors import CannotRun
+from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import CONTEXT_VARIABLE
 
 SERVICE_ACCOUNT_DIR: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount")

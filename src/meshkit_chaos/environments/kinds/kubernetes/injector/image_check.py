@@ -10,9 +10,10 @@ import sys
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import LABEL_PREFIX, gather_all
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import LABEL_PREFIX, gather_all
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import (
     JOB_LABEL,
     container_state,
@@ -21,9 +22,8 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import (
 )
 from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import build_image_check
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.environments.link_rules.nftables_and_tc_rules import QDISCS_BY_FAULT
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
+from meshkit_chaos.environments.link_rules.rules import QDISCS_BY_FAULT
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import PUBLIC_HELPER_IMAGE, KubernetesSettings
 

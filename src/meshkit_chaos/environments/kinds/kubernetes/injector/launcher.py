@@ -12,22 +12,22 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import (
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import (
     LABEL_PREFIX,
     ActionContext,
     fail_after,
     gather_all,
 )
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS, KubeObject, dig, name_of
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS, KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.injector.limit_ranges import create_within_limits
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     HELPER_PREFIX,
     IDLE_S,
 )
 from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperGone, HelperSession
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import IMAGE_PULL_TIMEOUT
 
 JOB_LABEL: Final = f"{LABEL_PREFIX}job"

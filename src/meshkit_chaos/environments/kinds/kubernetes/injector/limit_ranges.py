@@ -12,7 +12,7 @@ from decimal import ROUND_CEILING, Decimal
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.client.api import ApiRefusal, KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, parse_quantity
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, parse_quantity
 
 _BOUND: Final = re.compile(r"(minimum|maximum) (cpu|memory) usage per \w+ is ([\w.]+), but")
 _RATIO: Final = re.compile(r"(cpu|memory) max limit to request ratio per \w+ is ([\w.]+), but")

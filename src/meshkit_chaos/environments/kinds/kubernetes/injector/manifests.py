@@ -6,10 +6,10 @@ from importlib.resources import files
 from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.pause import build_node_pod
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import NOBODY_UID
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import KubeObject, dig
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.environments.link_rules.packet_counters import NETWORK_HELPER_SCRIPT
+from meshkit_chaos.environments.kinds.kubernetes.actions.usage import NOBODY_UID
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, dig
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
+from meshkit_chaos.environments.link_rules.helper import NETWORK_HELPER_SCRIPT
 
 HELPER_PREFIX: Final = "meshkit-chaos-"
 """The start of the name of every helper container."""

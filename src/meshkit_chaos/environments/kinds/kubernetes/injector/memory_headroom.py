@@ -6,18 +6,18 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, gather_all
-from meshkit_chaos.environments.kinds.kubernetes.actions.resource_usage_monitor import PodMeters
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import ActionContext, gather_all
+from meshkit_chaos.environments.kinds.kubernetes.actions.usage import PodMeters
+from meshkit_chaos.environments.kinds.kubernetes.checks.preflight import explain_cannot_meter
+from meshkit_chaos.environments.kinds.kubernetes.checks.problems import possible_targets
 from meshkit_chaos.environments.kinds.kubernetes.client.api import KubeApi
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import dig, parse_quantity
-from meshkit_chaos.environments.kinds.kubernetes.member_pods import MemberPod
-from meshkit_chaos.environments.kinds.kubernetes.plan_problems import possible_targets
-from meshkit_chaos.environments.kinds.kubernetes.preflight import explain_cannot_meter
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import dig, parse_quantity
+from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
 from meshkit_chaos.environments.risks import Risk, require_accepted
-from meshkit_chaos.errors import EnvironmentProblem
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.plan.step_compiler import fault_steps
+from meshkit_chaos.plan.compiler import fault_steps
 from meshkit_chaos.scenario.environment_kinds.kubernetes.settings import KubernetesSettings
 
 HELPER_MEMORY_MIB: Final = 20

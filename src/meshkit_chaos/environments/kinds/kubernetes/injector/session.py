@@ -13,11 +13,11 @@ import re
 import uuid
 from typing import Final
 
-from meshkit_chaos.environments.kinds.kubernetes.actions.action_context import ActionContext, fail_after
-from meshkit_chaos.environments.kinds.kubernetes.client.api_resource_types import PODS
-from meshkit_chaos.environments.kinds.kubernetes.client.port_forward import ChannelSocket
+from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.kinds.kubernetes.actions.context import ActionContext, fail_after
+from meshkit_chaos.environments.kinds.kubernetes.client.resources import PODS
+from meshkit_chaos.environments.kinds.kubernetes.client.streams import ChannelSocket
 from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import IDLE_S
-from meshkit_chaos.errors import EnvironmentProblem
 
 _STDIN: Final = b"\0"
 _STDOUT: Final = b"\1"

@@ -21,12 +21,12 @@ from cryptography.hazmat.primitives.serialization import NoEncryption, load_pem_
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from msgspec import structs
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.state_directory import MemberSpec, file_bytes, file_text
-from meshkit_chaos.environments.template_substitution import render
-from meshkit_chaos.errors import CannotRun
-from meshkit_chaos.scenario.environment_file_model import EnvironmentDescription
-from meshkit_chaos.scenario.metrics_server_settings import AUTHORITY, CERT, KEY, PFX, CertificateSettings, KeyKind, TlsFiles
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.state import MemberSpec, file_bytes, file_text
+from meshkit_chaos.environments.templates import render
+from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.environment.settings import AUTHORITY, CERT, KEY, PFX, CertificateSettings, KeyKind, TlsFiles
 
 # Create a certificate authority for one run, and issue certificates from it in PEM and PKCS#12 format.
 #

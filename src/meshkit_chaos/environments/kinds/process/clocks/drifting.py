@@ -14,8 +14,8 @@ import time
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.clock import SystemClock
-from meshkit_chaos.environments.kinds.process.clocks.faketime_offset_file import ClockFile, ClockShift
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.environments.kinds.process.clocks.libfaketime import ClockFile, ClockShift
 
 _STEP_NS: Final = 10**6
 _MIN_INTERVAL_S, _MAX_INTERVAL_S = 0.01, 0.2

@@ -1,0 +1,170 @@
+"""Ports, a readiness check and the first scenario file for a system that has no pack."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, format_flow
+from meshkit_chaos.authoring.from_compose.layout import container_names, server_ports
+from meshkit_chaos.authoring.from_compose.services import Service
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.scenario.input_files import SCENARIOS
+
+_HEADER: Final = """\
+# First scenarios for your {system}. They only check that members {checked}.
+# Next, add an indicator for what your users need, such as a successful write.
+#   meshkit-chaos run --tag smoke
+version: 1
+environment: {environment}
+
+defaults:
+  steady_state: {{for: 3s, within: {steady_s}s, indicators: [{steady}]}}
+  rollback: {{within: {rollback_s}s}}
+
+indicators:
+  all-up:
+    probe:
+      {check}
+      every: 250ms
+      timeout: 1s
+      need: all
+    description: all members {respond}
+"""
+_READY_INDICATOR: Final = """\
+  all-ready:
+    probe: {ready: true, need: all}
+    description: all members pass their own health checks
+"""
+_OTHERS_INDICATOR: Final = """\
+  others-{state}:
+    promql: count(probe_success{{probe="all-{state}"}}) - sum(probe_success{{probe="all-{state}"}})
+    good: "<= 1"
+    description: all members but one are {state}
+"""
+_SCENARIO: Final = """
+  - id: {group}-{outcome}
+    title: When one {group} container is {outcome}, {promise}
+{tags}\
+    steps:
+      - {{fault: {fault}, target: {{names: {names}, count: 1}}, hold: 10s}}
+"""
+
+
+def add_scenario_file(
+    draft: Draft, *, system: str, check: str, path: str, recover_s: int, ready_s: int, ready_lag_s: int = 0
+) -> None:
+    """Add scenarios that probe each member with ``check``, which is YAML. ``path`` is empty unless the check uses HTTP.
+
+    ``ready_s`` is the time within which the platform must report a member as ready again, or 0 to ignore that status.
+    ``ready_lag_s`` is how long a health check can fail before that status changes.
+    """
+    respond = f"respond at {path}" if path else "accept connections"
+    checked = f"{respond} and pass their health checks" if ready_s else respond
+    draft.notes.append(f"the scenarios only check that members {checked}; add a probe for a real request to {SCENARIOS}")
+    limits = {"up": recover_s, "ready": ready_s} if ready_s else {"up": recover_s}
+    text = _HEADER.format(
+        system=system,
+        checked=checked,
+        environment=ENVIRONMENT_FILE,
+        steady_s=max(60, ready_s),
+        steady=", ".join(f"all-{state}" for state in limits),
+        rollback_s=max(limits.values()) + 60,
+        check=check,
+        respond=respond,
+    )
+    text += _READY_INDICATOR if ready_s else ""
+    promise = "it is " + " and ".join(f"{state} within {limit}s" for state, limit in limits.items())
+    objectives = [f"{{recover: all-up, within: {recover_s}s}}"]
+    if ready_s:  # a short pause may end before the platform notices it
+        onset = f", onset_within: {ready_s + ready_lag_s}s" if ready_lag_s else ""
+        objectives.append(f"{{recover: all-ready, within: {ready_s}s{onset}, disturbance: optional}}")
+    requirements = _format_list("objectives", objectives)
+    if len(container_names(draft.layout.members)) > 1:
+        text += "".join(_OTHERS_INDICATOR.format(state=state) for state in limits)
+        promise = f"all members but one stay up, and {promise}"
+        requirements += _format_list("invariants", [f"{{always: others-{state}, tolerate: 5s}}" for state in limits])
+    # The kernel accepts connections for a frozen process, so only a request can observe a pause.
+    faults = {"kill": "killed", "pause": "frozen"} if path else {"kill": "killed"}
+    draft.files[SCENARIOS] = f"{text}\nscenarios:{_format_scenarios(draft, faults, promise, requirements)}"
+
+
+def _format_list(key: str, items: list[str]) -> str:
+    return f"    {key}:\n" + "".join(f"      - {item}\n" for item in items)
+
+
+def _format_scenarios(draft: Draft, faults: dict[str, str], promise: str, requirements: str) -> str:
+    """Return one scenario for each fault and each group of members whose names differ only in a number."""
+    groups: dict[str, list[str]] = {}
+    for member in draft.layout.members:
+        groups.setdefault(member.name[:50].rstrip("-0123456789") or "member", []).extend(member.member_names)
+    text = ""
+    for group, names in groups.items():
+        for fault, outcome in faults.items():
+            tags = "" if text else "    tags: [smoke]\n"
+            text += _SCENARIO.format(
+                group=group, outcome=outcome, promise=promise, tags=tags, fault=fault, names=format_flow(names)
+            )
+            text += requirements
+    return text
+
+
+_ADDRESS: Final = "${member.host}:${member.port.main}"
+_LOOPBACK: Final = r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0)"
+_HEALTH_URL: Final = re.compile(rf"""(?:curl|wget)\b.*?[\s"'](?:http://)?{_LOOPBACK}(?::(\d+))?(/[\w./-]*)?(?![^\s"';|])""")
+"""Matches no URL with a user or a query, because either may contain a password."""
+_REQUEST_OPTIONS: Final = re.compile(r" (-[a-zA-Z]*[uHXd]|--(user|header|http-user|request|data|post))")
+_HEALTH_PORT: Final = re.compile(rf"{_LOOPBACK}[: /](\d+)")
+_PORT_SETTINGS: Final = r"port|listen|listen-addr(?:ess)?|(?:HTTP_|SERVER_)?PORT|(?!\w*ADVERTISED)\w*LISTEN(?:ERS|_ADDR|_PORT)?"
+_RECOVER_S: Final = 30
+_MAX_HEALTH_DELAY_S: Final = 300
+
+
+def add_starter_scenarios(draft: Draft) -> None:
+    """Add the members' ports, their readiness check and a scenario file. Raises UsageError if a member has no known port."""
+    members = draft.layout.members
+    draft.ports = {member.name: {"main": _guess_port(member)} for member in members}
+    paths = {_health_path(member) for member in members}
+    path = paths.pop() if len(paths) == 1 else ""
+    kind, request = ("http", {"url": f"http://{_ADDRESS}{path}"}) if path else ("tcp", {"address": _ADDRESS})
+    if all(member.health_check for member in members):
+        draft.notes.append("a member is ready when its Compose health check passes")
+    else:
+        draft.keys["ready"] = {kind: request, "within": "60s"}
+        draft.notes.append("a member is ready when it accepts connections, because not every member has a health check")
+    delay_s = max((member.health_delay_s for member in members if member.health_check), default=None)
+    if delay_s is not None and delay_s > _MAX_HEALTH_DELAY_S:
+        draft.notes.append(
+            f"a scenario can pass while a member is unhealthy, because Docker may take {delay_s}s to report that"
+        )
+        delay_s = None
+    add_scenario_file(
+        draft,
+        system="Compose project",
+        check=f"{kind}: {format_flow(request)}",
+        path=path,
+        recover_s=_RECOVER_S,
+        ready_s=0 if delay_s is None else _RECOVER_S + delay_s,
+    )
+
+
+def _health_path(service: Service) -> str:
+    """Return the path that a service's health check requests, or "" unless that is a plain GET request."""
+    found = _HEALTH_URL.search(service.health_check)
+    return found[2] or "/" if found and not _REQUEST_OPTIONS.search(service.health_check) else ""
+
+
+def find_port(service: Service) -> int:
+    """Return the port that a service most likely listens on, or 0."""
+    if found := _HEALTH_URL.search(service.health_check) or _HEALTH_PORT.search(service.health_check):
+        return int(found[1] or 80)
+    return next(iter((*server_ports(service).values(), *service.ports)), 0) or service.port_setting(_PORT_SETTINGS)
+
+
+def _guess_port(service: Service) -> int:
+    if port := find_port(service):
+        return port
+    raise UsageError(
+        f"the Compose file shows no port of the service {service.name}, so the scenarios could not probe it",
+        hint="add `expose: [PORT]` to the service, or choose other members with --member SERVICE",
+    )

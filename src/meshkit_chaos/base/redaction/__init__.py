@@ -1,0 +1,1 @@
+"""Keeps secrets out of logs, reports and stored results. Start with ``redactor``."""

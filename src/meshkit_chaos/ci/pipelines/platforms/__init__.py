@@ -1,0 +1,1 @@
+"""What differs between GitHub, Azure and GitLab. Start with ``interface``."""

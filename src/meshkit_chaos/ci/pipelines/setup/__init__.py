@@ -1,0 +1,1 @@
+"""Adapts generated pipelines to a repository. Start with ``repository``."""

@@ -1,0 +1,1 @@
+"""The ``history`` commands. Start with ``commands``."""

@@ -1,0 +1,1 @@
+"""The commands for CI and releases, apart from ``notify``."""

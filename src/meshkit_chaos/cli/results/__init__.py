@@ -1,0 +1,1 @@
+"""The commands that inspect the results of runs."""

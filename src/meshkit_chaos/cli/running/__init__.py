@@ -1,0 +1,1 @@
+"""The commands that run scenarios, manage environments and recover from crashes."""

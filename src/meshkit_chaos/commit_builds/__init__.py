@@ -1,1 +1,0 @@
-"""Builds the commits of a git repository in temporary worktrees, and caches the builds."""

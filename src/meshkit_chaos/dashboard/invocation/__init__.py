@@ -1,1 +1,0 @@
-"""The dashboard page that shows one invocation with all its scenarios."""

@@ -1,1 +1,0 @@
-"""The dashboard page that shows which notifications and tickets were sent, are waiting or failed."""

@@ -1,1 +1,0 @@
-"""The dashboard page that shows the result of every scenario in every nightly run."""

@@ -1,1 +1,0 @@
-"""The dashboard's search page, which finds scenarios, builds, runs and other items by keyword."""

@@ -1,1 +1,0 @@
-"""Code that dashboard pages share: paths, templates, pagination, and grouping by night."""

@@ -1,0 +1,1 @@
+"""Starts, stops, observes and upgrades the members' containers. Start with ``lifecycle``."""

@@ -1,0 +1,1 @@
+"""Observes and contacts the members' pods. Start with ``members``."""

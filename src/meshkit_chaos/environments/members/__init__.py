@@ -1,0 +1,1 @@
+"""What every kind of environment does with its members. Start with ``checks``."""

@@ -1,0 +1,1 @@
+"""Scrapes the members' metrics pages directly. Start with ``scraper``."""

@@ -1,0 +1,1 @@
+"""Reads samples from Prometheus or Grafana. Start with ``poller``."""

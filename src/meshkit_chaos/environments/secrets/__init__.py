@@ -1,0 +1,1 @@
+"""Reads secrets, and keeps them out of the results. Start with ``resolution``."""

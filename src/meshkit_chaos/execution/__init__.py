@@ -1,1 +1,0 @@
-"""Scenario execution: open the environment, hold its lease, run the scenarios, recover, and write the reports."""

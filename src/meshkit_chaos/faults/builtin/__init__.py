@@ -1,0 +1,1 @@
+"""The built-in fault kinds, which ``faults.catalogue`` lists. Start with ``processes``."""

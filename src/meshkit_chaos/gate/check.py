@@ -1,0 +1,257 @@
+"""Checks a release: reads the policy, the overrides, git and the history, decides, and records the decision."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from msgspec import Struct, structs
+
+from meshkit_chaos.base.ci_run_url import ci_run_url
+from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.base.errors import CannotRun, ChaosError, HistoryProblem, UsageError
+from meshkit_chaos.base.git import cached_git_queries, git_output
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.base.redaction.credentials import without_password
+from meshkit_chaos.environments.binaries.directories import combine_digests, hash_content, list_build
+from meshkit_chaos.gate.backtest import pass_window
+from meshkit_chaos.gate.decision.advice import with_releasable_commit
+from meshkit_chaos.gate.decision.damage import HistoryCheck
+from meshkit_chaos.gate.decision.evaluate import close_decision, evaluate_gate
+from meshkit_chaos.gate.evidence.commits import full_hash
+from meshkit_chaos.gate.evidence.sources import open_sources
+from meshkit_chaos.gate.log.audit import GateLog, VerifiedLog, verify_log
+from meshkit_chaos.gate.log.stored import store_decision, stored_overrides
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.overrides.model import Overrides
+from meshkit_chaos.gate.overrides.renewals import snapshots_from_log
+from meshkit_chaos.gate.overrides.signatures import check_signatures
+from meshkit_chaos.gate.policy.model import Policy
+from meshkit_chaos.gate.reading import read_overrides_at, with_review_status
+from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.model import HistoryReader, PastScenario, ResultQuery
+from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.projects.identity import NO_PROJECT, PROJECT_VARIABLE, active_entries, detect_project
+from meshkit_chaos.history.remote.selection import PartialPull
+from meshkit_chaos.history.remote.transfer import open_project_area, pull
+from meshkit_chaos.history.stores.folder import Store
+from meshkit_chaos.scenario.input_files import OVERRIDES
+from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, ProjectSettings, is_remote
+from meshkit_chaos.slo.json_codec import to_plain_data
+
+if TYPE_CHECKING:
+    from meshkit_chaos.history.store import History
+
+
+_RECENT_INVOCATIONS: Final = 50
+"""How many of another project's newest invocations have their commits looked up in this repository."""
+
+
+def reject_renamed_repository(location: str, *, artifacts: str | None) -> None:
+    """Raise HistoryProblem if an earlier project tested this repository's commits and neither project has a name."""
+    from meshkit_chaos.gate.evidence.commits import full_hash  # noqa: PLC0415  # starts git
+    from meshkit_chaos.history.projects.registry import projects_in_index  # noqa: PLC0415  # start-up time
+
+    if (project := detect_project()).name or not project.repository:
+        return
+    with open_history(location, artifacts=artifacts, project=NO_PROJECT) as main, main.database.reading() as connection:
+        entries = active_entries(projects_in_index(connection))
+    named = {one.area for one in entries if one.name}
+    unnamed = [one for one in reversed(entries) if one.area not in named]
+    position = next((number for number, one in enumerate(unnamed) if one.repository == project.repository), 0)
+    for other in (one for one in unnamed[:position] if one.area != unnamed[position].area):
+        with open_history(location, artifacts=artifacts, project=other) as history:
+            commits = {one.subject.get("commit", "").lower() for one in history.invocations()[:_RECENT_INVOCATIONS]}
+        if any(commit and full_hash(commit, Path()).startswith(commit) for commit in commits):
+            raise HistoryProblem(
+                f"the history already has results for this repository's commits, but under another project, {other}",
+                hint=f"if the repository was renamed, set {PROJECT_VARIABLE} to {other} in all jobs, and import the results "
+                "again; if it is a fork, give it a name with `project` in chaos-notify.yaml",
+            )
+
+
+def find_shared_history(project: ProjectSettings) -> str:
+    """Return the remote in which the project's CI jobs store results, or "" if it has none."""
+    location = project.history or DEFAULT_REMOTE
+    if not project.found or not is_remote(location):
+        return ""
+    has_no_origin = location.startswith("git:origin#") and not git_output(Path(), "config", "--get", "remote.origin.url")
+    return "" if has_no_origin else project.resolve_location(location)
+
+
+def pull_shared_history(remote: str, policy: Policy, subject: Subject, *, history: str, artifacts: str | None) -> str:
+    """Pull what a decision about a build needs into the local ``history``. Return why that failed, or else ""."""
+    shown, window = without_password(remote), pass_window(policy)
+    logger.info(f"pulling {shown}")
+    with open_history(history, artifacts=artifacts, make=True) as opened:
+        if subject.commit:
+            commits = tuple(filter(None, (subject.commit, full_hash(subject.commit, Path()))))
+            partial = PartialPull(since=opened.clock.wall_ns() - window.ns if window else 0, commits=commits)
+        else:
+            partial = PartialPull(digests=subject.all_digests)
+        try:
+            with open_project_area(remote, opened, register=False) as area:
+                for name, why in pull(opened, area, partial=partial, logs=False).refused:
+                    logger.warning(f"{name}: rejected: {why}")
+        except ChaosError as error:
+            return f"the shared history {shown} cannot be read: {error.message}"
+    return ""
+
+
+TESTED: Final = "tested"
+"""The value of ``--digest`` that stands for the binaries that were last tested on the commit."""
+
+
+def last_tested_digests(history: HistoryReader, commit: str) -> tuple[str, ...]:
+    """Return the digests of the binaries in the commit's newest result from each environment and cluster."""
+    newest: dict[tuple[str, str], PastScenario] = {}
+    results = history.results(ResultQuery(subject={"commit": commit}))
+    for result in (one for one in results if deployed_digests(one) and not (one.context.edited_files or one.context.checkout)):
+        newest.setdefault((result.environment_class, result.subject.get("cluster", "")), result)
+    return tuple(sorted(set().union(*map(deployed_digests, newest.values()))))
+
+
+def deployed_digests(result: PastScenario) -> set[str]:
+    """Return the digests of the binaries that a result's runs deployed."""
+    return {digest for run in result.runs for digest in run.binaries.values() if digest}
+
+
+_WORKING_TREE_NOTE: Final = (
+    "the policy was read from the working tree; pass --policy-ref so that a commit cannot change its own policy"
+)
+
+
+class Gate(Struct, frozen=True, kw_only=True):
+    """The release gate, configured with the locations of its overrides, allowed signers and log.
+
+    If ``overrides`` is None, the default file is used if it exists. Refs belong to the repository that contains the files.
+    """
+
+    policy_ref: str | None = None
+    overrides: Path | None = None
+    overrides_ref: str | None = None
+    signers: Path | None = None
+    log: Path | None = None
+    accepts_partial: bool = False
+    """Whether to decide on a build whose bundles were not pulled. That is enough for a page, but not for a release."""
+
+    def load_overrides_file(self) -> Overrides:
+        """Read the overrides file. Raises UsageError, and DocumentError with all problems."""
+        return read_overrides_at(self.overrides, self.overrides_ref)
+
+    @cached_git_queries()
+    def decide(
+        self,
+        history: History,
+        reader: HistoryReader,
+        policy: Policy,
+        subject: Subject,
+        now: int,
+        file: Overrides,
+    ) -> Decision:
+        """Decide whether the build ``subject`` may be released under the policy.
+
+        ``reader`` reads the same history. ``file`` holds the overrides as they were read, and their review status is determined
+        here from git and the log. The gate stays closed if its log was altered.
+        """
+        log, files = self._verify_log(), HistoryCheck(history, history.store, accepts_partial=self.accepts_partial)
+        checked = check_signatures(file.entries, self.signers) if self.signers else ()
+        overrides = self._with_override_history(file, policy, log, None if files.unlisted else history.store)
+
+        def decide_for(build: Subject) -> Decision:
+            """Decide on another build, for advice. Its bundles were not pulled, so they are not checked."""
+            return evaluate_gate(
+                open_sources(history, reader, policy, build, now=now, ref=self.policy_ref), overrides, checked=checked
+            )
+
+        sources = open_sources(history, reader, policy, subject, now=now, ref=self.policy_ref)
+        decision = evaluate_gate(sources, overrides, checked=checked)
+        decision = files.apply(
+            with_releasable_commit(decision, subject, overrides, self.overrides or Path(OVERRIDES), decide_for), sources
+        )
+        if log.problems:
+            sentence = f"the gate log was altered, so no decision can be added to it: {log.problems[0]}"
+            decision = close_decision(decision, sentence, "restore the log, or start a new one")
+        return decision if self.policy_ref else structs.replace(decision, notes=(*decision.notes, _WORKING_TREE_NOTE))
+
+    def _verify_log(self) -> VerifiedLog:
+        """Read the gate log and verify its hash chain. A missing log counts as empty."""
+        return verify_log(GateLog(self.log).read() if self.log is not None and self.log.exists() else b"")
+
+    def _with_override_history(self, overrides: Overrides, policy: Policy, log: VerifiedLog, store: Store | None) -> Overrides:
+        """Return the overrides with their review status, revocations and renewals from git, the log and the store.
+
+        Overrides from the working tree are returned unchanged.
+        """
+        if self.overrides_ref is None:
+            return overrides
+        used, revoked = stored_overrides(store) if store is not None else ((), {})
+        ended = {entry.id: revoked[entry.digest] for entry in overrides.entries if entry.digest in revoked}
+        overrides = structs.replace(overrides, revoked=ended | overrides.revoked)
+        past = (used, snapshots_from_log(log.entries, detect_project()) if log.entries else ())
+        return with_review_status(overrides, self.overrides or Path(OVERRIDES), self.overrides_ref, policy, past)
+
+
+def check_release(
+    gate: Gate, policy: Policy, subject: Subject, *, history: str, artifacts: str | None, remote: str = "", tested: bool = False
+) -> Decision:
+    """Decide whether the build may be released, and store the decision in the history and the gate log.
+
+    The shared history ``remote`` is pulled first. With ``tested``, the build consists of the commit and the binaries that were
+    last tested on it. Raises UsageError if the subject lacks the commit or digest that the policy's ``match`` asks for.
+    """
+    file = gate.load_overrides_file()
+    if tested and (not subject.commit or subject.all_digests):
+        raise UsageError(f"--digest {TESTED} needs a commit, and no other digest", hint="use it only with --subject commit=…")
+    if not tested and not subject.known(policy.match):
+        option = "--subject commit=…" if policy.match == "commit" else "--digest FILE"
+        raise UsageError(f"the policy has `match: {policy.match}`, so {option} is required", hint=f"add {option}")
+    problem = remote and pull_shared_history(remote, policy, subject, history=history, artifacts=artifacts)
+    with open_history(history, artifacts=artifacts) as opened:
+        reject_renamed_repository(history, artifacts=artifacts)
+        if tested:
+            digests = last_tested_digests(opened, full_hash(subject.commit, Path()) or subject.commit)
+            subject = structs.replace(subject, digests=digests, are_digests_inferred=True)
+            policy = structs.replace(policy, match="digest" if digests else "commit")
+        decision = gate.decide(opened, opened, policy, subject, SystemClock().wall_ns(), file)
+        if tested and decision.open and not subject.digests:
+            raise CannotRun(
+                f"no result with the label commit={subject.commit} recorded a binary",
+                hint="use `match: commit` for an environment that deploys no binaries",
+            )
+        if problem:
+            decision = close_decision(decision, problem, "make sure that `meshkit-chaos history pull` works, and try again")
+        decision = structs.replace(decision, ci_run=ci_run_url(os.environ), project=detect_project())
+        try_store_decision(opened.store, decision)
+    return _append_to_log(decision, gate.log)
+
+
+def try_store_decision(store: Store, decision: Decision) -> None:
+    """Store a decision in the history. If the history is read-only, print a warning; the decision still applies."""
+    try:
+        store_decision(store, decision)
+    except ChaosError as error:
+        logger.warning(f"warning: the decision was not stored in the history: {error.message}")
+
+
+def file_sha256(path: Path) -> str:
+    """Return the SHA-256 digest of a file or a directory build, or of several as ``a+b``. Raises UsageError."""
+    if not path.exists() and "+" in str(path) and all(one and Path(one).exists() for one in str(path).split("+")):
+        return combine_digests([file_sha256(Path(one)) for one in str(path).split("+")])
+    try:
+        if path.is_dir():
+            return hash_content(list_build(path, is_source=True))
+        with path.open("rb") as file:
+            return hashlib.file_digest(file, "sha256").hexdigest()
+    except OSError as error:
+        raise UsageError(f"the binary {path} cannot be read: {error.strerror}", hint="check the path") from error
+
+
+def _append_to_log(decision: Decision, log: Path | None) -> Decision:
+    """Append the decision to the gate log if there is one, and return it with the log's new head hash."""
+    if log is None:
+        return decision
+    entry = GateLog(log).append("decision", to_plain_data(decision), at=decision.at)
+    return structs.replace(decision, log_head=entry.hash)

@@ -1,0 +1,1 @@
+"""The three steps of a decision: ``classification``, ``table`` and ``advice``. Start with ``evaluate``."""

@@ -1,0 +1,99 @@
+"""The remarks of a decision: what it is based on, and what it ignored. None of them changes the answer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from meshkit_chaos.base.clock import format_utc_minute
+from meshkit_chaos.base.formatting import format_count, format_list, format_share
+from meshkit_chaos.gate.decision.cases import Case, Outcome
+from meshkit_chaos.gate.evidence.sources import Sources
+from meshkit_chaos.gate.model import PASSING_CODES, Item
+from meshkit_chaos.gate.policy.selection import is_simulated_result
+
+
+def note_case(case: Case, outcome: Outcome) -> Iterator[str]:
+    """Yield the remarks on one case."""
+    about = outcome.about
+    if outcome.code not in PASSING_CODES and about is not None:
+        yield from filter(None, [about.hint])
+        if about.standing == "other-class" and about.result.simulated:
+            yield f"the simulated result: {about.result.verdict}, {about.result.sentence}"
+        if about.standing == "weaker" and not case.sources.is_reviewed:
+            yield "if the less strict version is intended, merge it first"
+        elif (about.standing == "weaker" or outcome.rule == 4) and _has_newer_test(case):
+            yield "if the build is too old for this scenario, release it from a release branch, which keeps its own scenarios"
+        if outcome.rule == 4 and sum(one.result.verdict == about.result.verdict for one in case.own) > 1:
+            yield "it was undecided more than once, so another run may not help; `run` prints a hint on what to change"
+    if aside := [one for one in case.results if one.standing == "set-aside" and not one.is_failure]:
+        reasons = "; ".join(dict.fromkeys(one.why for one in aside))
+        yield f"ignored {format_count(len(aside), 'result')} of this build: {reasons}"
+    passed = [one for one in case.own if one.result.verdict == "pass"]
+    for one in case.own:
+        if one.result.verdict == "inconclusive" and any(other.result.at > one.result.at for other in passed):
+            cause = next((f": {run.details.cause}" for run in one.result.runs if run.details and run.details.cause), "")
+            yield f"a newer pass replaced the inconclusive result of {format_utc_minute(one.result.at)}{cause}"
+
+
+def _has_newer_test(case: Case) -> bool:
+    git = case.sources.git
+    own = [one.scenario for one in git.scenarios_at(git.build)] if git and git.build else None
+    return own is not None and any(one.scenario not in own for one in case.classifier.variants)
+
+
+def note_decision(cases: Sequence[Case], items: Sequence[Item], sources: Sources) -> Iterator[str]:
+    """Yield the remarks on the whole decision."""
+    limits, subject = sources.limits, sources.subject
+    if sources.policy_ref and sources.required.defined and not sources.obstacle:
+        yield f"the limits come from {limits}" + (f": {limits.why}" if limits.why else "")
+    if subject.inferred:
+        yield f"the binaries ran at commit {subject.commit[:12]}"
+    if skipped := sources.required.skipped_places:
+        yield f"not required, because the build is older than its environment file: {format_list(map(str, skipped))}"
+    yield from _note_options(cases)
+    yield from _note_known_failures(sources)
+    yield from _note_ignored_failures(cases, sources)
+    compared = {(item.scenario, one.objective) for item in items for one in item.comparisons}
+    if compared and sources.policy.regression is not None:
+        rate = sources.policy.regression.false_alarms.value
+        yield (
+            f"compared {format_count(len(compared), 'objective')} with earlier releases: the false alarm rate is at most "
+            f"{format_share(rate)} for each, and at most {format_share(min(1.0, rate * len(compared)))} overall; these rates "
+            "do not hold if the test environment drifts"
+        )
+
+
+def _note_options(cases: Sequence[Case]) -> Iterator[str]:
+    """The gate takes ``--var`` and an unlisted ``--env`` as the user's statement that the run tested the build."""
+    for case in cases:
+        for slot in case.slots:
+            for one in case.within(slot)[:1]:
+                options = [f"--var {name}={value}" for name, value in one.result.context.variables.items()]
+                if not str(slot.place) and one.defined and one.defined.environment not in ("", one.place.path):
+                    options.append(f"{one.place.path} instead of {one.defined.environment}")
+                yield from [f"{case.scenario} ran with {', '.join(options)}"] * bool(options)
+
+
+def _note_known_failures(sources: Sources) -> Iterator[str]:
+    for known in sources.policy.known_failures:
+        name = f"{known.scenario}, {known.objective}"
+        results = [one for one in sources.candidates if one.scenario == known.scenario and sources.subject.tested_by(one)]
+        runs = [run for result in results if result.objectives.get(known.objective, "pass") != "pass" for run in result.runs]
+        if any(run.details is None for run in runs):
+            yield f"the known failure {name} still counts, because an earlier version indexed it; run `history rebuild`"
+        elif any(run.details and known.objective in run.details.missed for result in results for run in result.runs):
+            yield f"ignored the known failure {name}: {known.reason}"
+        elif results and all(one.objectives and known.objective not in one.objectives for one in results):
+            yield f"the known failure {name} has no effect, because the scenario has no such objective"
+
+
+def _note_ignored_failures(cases: Sequence[Case], sources: Sources) -> Iterator[str]:
+    blocking = (one for case in cases if case.requirement.mode == "blocking" for one in case.results if one.is_failure)
+    counted = {(one.result.invocation, one.result.scenario, name) for one in blocking for name in one.result.objectives}
+    for result in sources.candidates:
+        if not sources.subject.is_named_by_failure(result) or (is_simulated_result(result) and not sources.policy.simulated):
+            continue
+        known = sources.policy.known_failures_of(result.scenario)
+        failed = (name for name, verdict in result.objectives.items() if verdict == "fail" and name not in known)
+        if ignored := [name for name in failed if (result.invocation, result.scenario, name) not in counted]:
+            yield f"ignored a failure of {result.scenario}, because no blocking requirement checks {', '.join(ignored)}"

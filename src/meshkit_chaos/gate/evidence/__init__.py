@@ -1,0 +1,1 @@
+"""What the gate reads from the history and from git. Start with ``sources``."""

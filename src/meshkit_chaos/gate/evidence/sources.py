@@ -1,0 +1,264 @@
+"""Everything that the gate reads about one build: its results, the failures of other builds, and what git requires."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from msgspec import structs
+
+from meshkit_chaos.base.git import directory_in_repository
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.environments.tested_files.checkout import Checkout
+from meshkit_chaos.gate.evidence.announcements import Announcements
+from meshkit_chaos.gate.evidence.branches import Branches, LimitSource
+from meshkit_chaos.gate.evidence.commits import build_ancestry_check, commit_date, full_hash, with_git_details
+from meshkit_chaos.gate.evidence.records import RecordedBranch, Records, open_records
+from meshkit_chaos.gate.evidence.scenarios import GitScenarios
+from meshkit_chaos.gate.policy.model import Policy
+from meshkit_chaos.gate.policy.required import DefinedScenario, Obstacle, Place, RequiredTests
+from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.model import HistoryReader, PastScenario, ResultQuery
+from meshkit_chaos.history.stores.folder import Store
+from meshkit_chaos.history.timeline import commit_hash_of, short_branch
+from meshkit_chaos.history.views.clusters import cluster_of
+from meshkit_chaos.history.views.renames import related_ids
+from meshkit_chaos.slo import Duration
+
+if TYPE_CHECKING:
+    from meshkit_chaos.history.store import History
+
+LOOKBACK: Final = Duration.parse("14d")
+"""How far back results are searched for digests, and failures for the same files, unless a ``fresh`` setting is longer."""
+MAX_DIGEST_RESULTS: Final = 30
+"""The number of newest results, per scenario and cluster, that are searched for digests."""
+MAX_OLD_FAILURES: Final = 10
+"""The number of failures before ``LOOKBACK``, per scenario and cluster, that are searched too."""
+_FULL_HASH_LENGTH: Final = 40
+_RECENT_COMMITS: Final = 30
+"""How many of the newest tested commits show whether builds come from this repository."""
+
+
+class Sources:
+    """The history and the repository, as seen for one build. Paths in its results start at the repository's root.
+
+    With ``policy_ref``, that ref is trusted. Without it, the build's own commit and the protected branch's newest runs stand
+    in. Without a ``checkout``, only the history is read. Without the history's ``store``, no run is announced.
+    """
+
+    def __init__(
+        self,
+        reader: HistoryReader,
+        policy: Policy,
+        subject: Subject,
+        *,
+        now: int,
+        records: Records = Records(),  # noqa: B008  # the value is frozen
+        checkout: Checkout | None = None,
+        policy_ref: str | None = None,
+        store: Store | None = None,
+    ) -> None:
+        self.reader, self.policy, self.now, self.records = reader, policy, now, records
+        self.checkout, self.policy_ref = checkout, policy_ref
+        self.directory = directory_in_repository(Path()) if checkout else ""
+        self.is_ancestor = build_ancestry_check(checkout.root) if checkout else lambda _commit, _other: False
+        self._since = now - max(LOOKBACK.ns, 0, *(one.fresh.ns for one in policy.requirements))
+        self._pruned = self._from_root(reader.pruned_failures())
+        subject = with_git_details(subject, checkout.root) if checkout else subject
+        named = self._load_named_results(subject)
+        if not subject.commit and (commit := self._infer_commit(subject, named)):
+            subject = structs.replace(subject, pairs=subject.pairs | {"commit": commit}, inferred=True)
+            subject = with_git_details(subject, checkout.root) if checkout else subject
+            named = self._load_named_results(subject)
+        labels = self._name_branches(subject, [one for one in named if subject.tested_by(one)])
+        self.limits = self._find_limit_source(subject, labels)
+        self.git = GitScenarios(checkout, policy, self.limits, subject.full_hash) if checkout and self.limits.commit else None
+        self.subject = structs.replace(subject, branches=tuple(dict.fromkeys(filter(None, (self.limits.branch, *labels)))))
+        self.announcements = Announcements(store, self.subject, now=now)
+        self.candidates = self._of_project(named)
+        """The results that have the build's commit label or some of its digests, newest first."""
+
+    @cached_property
+    def required(self) -> RequiredTests:
+        """What git requires."""
+        return self.git.required if self.git else RequiredTests()
+
+    @cached_property
+    def recorded_branch(self) -> RecordedBranch:
+        """The newest runs of the build's branch if that is protected, and otherwise those of the default branch."""
+        own = self.limits.branch
+        return RecordedBranch(self.reader, self.records, (own,) if own and self.policy.protects(own) else self.policy.trunks)
+
+    @cached_property
+    def known(self) -> tuple[PastScenario, ...]:
+        """The newest result of every scenario, without its runs."""
+        return self._of_project(self._from_root(self.reader.known()))
+
+    @cached_property
+    def other_ids(self) -> dict[str, tuple[str, ...]]:
+        """The earlier and later ids of each renamed scenario."""
+        defined = (one.labels for one in self.required.defined)
+        labels = (*self.known, *self.candidates, *self._pruned, *defined, *self.required.renamed)
+        return related_ids((*labels, *self._find_undeclared_renames(related_ids(labels))))
+
+    @property
+    def is_reviewed(self) -> bool:
+        """Whether the branch that sets the limits contains the build."""
+        if self.policy_ref and self.subject.full_hash:
+            return self.limits.base == self.subject.full_hash
+        return self.policy.protects(self.limits.branch)
+
+    @property
+    def is_unmerged(self) -> bool:
+        """Whether git shows that the policy's own branch lacks the build."""
+        build, trunk = self.subject.full_hash, self.limits.trunk
+        return bool(self.policy_ref and build and self.limits.base) and build != trunk and not self.is_ancestor(build, trunk)
+
+    @cached_property
+    def obstacle(self) -> Obstacle | None:
+        """Why the clone cannot show what the build requires."""
+        if self.limits.obstacle or not (self.checkout and self.policy_ref and self.required.defined) or self.subject.full_hash:
+            return self.limits.obstacle
+        tested = list(dict.fromkeys(one.subject.get("commit", "") for one in self.reader.invocations()))
+        branches = Branches(self.policy, self.policy_ref, self.checkout.root)
+        return branches.explain_unknown_commit(self.subject.commit, tested[:_RECENT_COMMITS])
+
+    def is_in_git(self, result: PastScenario) -> bool:
+        """Return whether git says if a result's scenario is required. It does not for a generated file or a submodule."""
+        ids = (result.scenario, *self.other_ids.get(result.scenario, ()))
+        return any(map(self.required.variants, ids)) or bool(self.git and self.git.was_ever_tracked(result.context.file))
+
+    def ids_of(self, scenario: str) -> tuple[str, ...]:
+        """Return a scenario's ids. An id that another required scenario has now belongs to that scenario."""
+        return scenario, *(name for name in self.other_ids.get(scenario, ()) if not self.required.variants(name))
+
+    def load(self, query: ResultQuery) -> tuple[PastScenario, ...]:
+        """Query the project's results."""
+        return self._of_project(self._from_root(self.reader.results(query)))
+
+    def load_failures(self, scenarios: Sequence[str]) -> tuple[PastScenario, ...]:
+        """Load the failures of any build that may have the same system, newest first. Pruning removes none of them."""
+        query = ResultQuery(scenarios=tuple(scenarios), verdicts=("fail",), invalidated=True)
+        since = min((self._since, *(one.at - LOOKBACK.ns for one in self.candidates)))
+        older = structs.replace(query, before=since, newest=MAX_OLD_FAILURES * self.policy.cluster_count)
+        found = (*self.load(structs.replace(query, since=since)), *self.load(older)) if scenarios else ()
+        return newest_first((*found, *(one for one in self._of_project(self._pruned) if one.scenario in scenarios)))
+
+    def is_pruned(self, result: PastScenario) -> bool:
+        return any((one.invocation, one.scenario) == (result.invocation, result.scenario) for one in self._pruned)
+
+    def is_earlier(self, result: PastScenario) -> bool:
+        """Return whether a result is of a build that this one was made from (rule 7).
+
+        Where git lacks a commit, the builds of a branch are taken to be in the order of their first results.
+        """
+        if self.subject.tested_by(result) or self.subject.is_named_by_failure(result):
+            return False
+        commit = commit_hash_of(result)
+        if self.checkout and self.subject.full_hash and commit and self.checkout.resolve(commit):
+            return self.is_ancestor(commit, self.subject.full_hash)
+        if result.at >= self._first_tested:
+            return False
+        own, branch = self.limits.branch, short_branch(result.subject.get("branch", ""))
+        if self.subject.full_hash and commit and not self.policy.protects(branch):
+            return True  # a deleted branch may have been merged
+        is_release = self.policy.protects(own) and own not in self.policy.default_branches
+        return branch == own or (not is_release and (branch in ("", *self.policy.default_branches)))
+
+    @cached_property
+    def _first_tested(self) -> int:
+        return min((one.at for one in self.candidates if self.subject.tested_by(one)), default=self.now)
+
+    def place_of(self, result: PastScenario, defined: DefinedScenario | None = None) -> Place:
+        """Return a result's cluster and environment file."""
+        context = result.context.redeployed or result.context
+        path = context.environment or result.context.default_environment or (defined.environment if defined else "")
+        return Place(cluster=cluster_of(result), path=path and posixpath.normpath(path))
+
+    def _find_undeclared_renames(self, linked: dict[str, tuple[str, ...]]) -> Iterator[PastScenario]:
+        """A new scenario with the steps of one that failed and is gone is that scenario, even without ``was`` (rule 5)."""
+        if (git := self.git) is None:
+            return
+        ids = (one.scenario for one in self.known)
+        gone = [name for name in ids if not any(map(self.required.variants, (name, *linked.get(name, ()))))]
+        for name, failure in {one.scenario: one for one in reversed(self.load_failures(gone))}.items():
+            if (record := self.records.recorded(failure.invocation)) and (ran := record.scenarios.get(name)):
+                beside = {*record.scenarios, *(one.scenario.id for one in git.scenarios_at(commit_hash_of(failure)))}
+                new = (
+                    one
+                    for one in self.required.defined
+                    if beside.isdisjoint((one.scenario.id, *linked.get(one.scenario.id, ())))
+                )
+                yield from (structs.replace(one.labels, was=name) for one in new if one.scenario.steps == ran.steps)
+
+    def _from_root(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
+        """Rebase the paths of results. One that does not record its directory is taken to have run in this one."""
+        if not self.directory:
+            return tuple(results)
+        placed = ((one, structs.replace(one.context, directory=one.context.directory or self.directory)) for one in results)
+        return tuple(structs.replace(one, context=context.seen_from(".")) for one, context in placed)
+
+    def _of_project(self, results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
+        return tuple(one for one in results if not (self.git and self.git.is_foreign(one)))
+
+    def _load_named_results(self, subject: Subject) -> tuple[PastScenario, ...]:
+        is_short = subject.commit and not subject.full_hash and len(subject.commit) < _FULL_HASH_LENGTH
+        stored = {one.subject.get("commit", "") for one in self.reader.invocations()} if is_short else set[str]()
+        queries = [ResultQuery(subject={"commit": name}, invalidated=True) for name in subject.commit_spellings(stored)]
+        if subject.all_digests:
+            queries += [
+                ResultQuery(since=self._since, newest=MAX_DIGEST_RESULTS * self.policy.cluster_count, invalidated=True),
+                ResultQuery(verdicts=("fail",), invalidated=True),
+            ]
+        found = (*self._from_root(one for query in queries for one in self.reader.results(query)), *self._pruned)
+        digests = set(subject.all_digests)
+        return newest_first(
+            one
+            for one in found
+            if subject.is_commit(one.subject.get("commit", ""))
+            or one.subject.get("commit") in subject.movable
+            or any(digests.intersection(run.binaries.values()) for run in one.runs)
+        )
+
+    def _infer_commit(self, subject: Subject, named: Sequence[PastScenario]) -> str:
+        """Return the latest commit at which the digests ran, because only a commit shows a build's branch and scenarios."""
+        results = [one for one in named if subject.tested_by(one) and commit_hash_of(one)]
+        branch = next(iter(self._name_branches(subject, results)), "")
+        commits = dict.fromkeys(map(commit_hash_of, [one for one in results if one.subject.get("branch") == branch] or results))
+        return max(commits, key=lambda one: commit_date(one, self.checkout.root) if self.checkout else 0, default="")
+
+    def _name_branches(self, subject: Subject, results: Sequence[PastScenario]) -> list[str]:
+        """Return the given branch, and those of the build's results. Digests may have run anywhere, so main comes first."""
+        names = [short_branch(one.subject.get("branch", "")) for one in results]
+        if not subject.given_commit:
+            names.sort(key=lambda name: name not in self.policy.default_branches)
+        return list(dict.fromkeys(filter(None, (short_branch(subject.pairs.get("branch", "")), *names))))
+
+    def _find_limit_source(self, subject: Subject, labels: Sequence[str]) -> LimitSource:
+        if self.checkout and self.policy_ref:
+            return Branches(self.policy, self.policy_ref, self.checkout.root).find_limit_source(subject.full_hash, labels)
+        own = subject.full_hash
+        return LimitSource(branch=next(iter(labels), ""), ref="the build's commit", commit=own, base=own, trunk=own)
+
+
+def open_sources(
+    history: History, reader: HistoryReader, policy: Policy, subject: Subject, *, now: int, ref: str | None
+) -> Sources:
+    """Return the sources in a history, read through ``reader``, and in the repository that has the policy's ``ref``."""
+    checkout = Checkout.containing(Path(policy.folder) if ref else Path())
+    if ref and checkout != Checkout.containing(Path()) and full_hash(subject.commit, Path()):
+        logger.warning(
+            "warning: the policy is in another repository, so the gate does not read this repository's scenario files; "
+            "name each required scenario in the policy"
+        )
+    records = open_records(history, history.store)
+    return Sources(reader, policy, subject, now=now, records=records, checkout=checkout, policy_ref=ref, store=history.store)
+
+
+def newest_first(results: Iterable[PastScenario]) -> tuple[PastScenario, ...]:
+    """Sort results, and drop duplicates."""
+    unique = {(one.invocation, one.scenario): one for one in results}
+    return tuple(sorted(unique.values(), key=lambda one: (one.at, one.invocation), reverse=True))

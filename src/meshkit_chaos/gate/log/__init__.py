@@ -1,0 +1,1 @@
+"""The record of past decisions: the hash-chained ``audit`` log, and the decisions that are ``stored`` in the history."""

@@ -1,0 +1,115 @@
+"""Gate decisions that are stored in the history, for counting renewals and for the dashboard.
+
+They never open a gate, because every runner can write to the history. An override that is read from here can only make a later
+override need a second approver.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache, partial
+from typing import Final
+
+import msgspec
+from msgspec import structs
+
+from meshkit_chaos.base.errors import ChaosError, HistoryProblem
+from meshkit_chaos.gate.log.audit import LogEntry
+from meshkit_chaos.gate.model import Decision
+from meshkit_chaos.gate.overrides.model import Override, Overrides
+from meshkit_chaos.gate.overrides.renewals import OverridesSnapshot, snapshot_overrides
+from meshkit_chaos.gate.overrides.validation import REVOKED_PREFIX
+from meshkit_chaos.history.files.decisions import decision_name, decision_names, used_override, verify_decision_file
+from meshkit_chaos.history.stores.folder import Store
+from meshkit_chaos.slo.json_codec import decode, encode, to_plain_data
+
+_MAX_DECISIONS: Final = 300
+
+
+def store_decision(store: Store, decision: Decision) -> str:
+    """Store a decision and return its file name. Storing it twice keeps one copy. Raises ChaosError."""
+    data = encode(structs.replace(decision, log_head=""))
+    name = decision_name(data, at=decision.at, override=bool(decision.accepted or find_revocations([decision])))
+    store.add({name: data})
+    return name
+
+
+def read_decision(store: Store, name: str) -> Decision | None:
+    """Read a stored decision, or return None for an invalid file. Raises HistoryProblem if the store cannot be read."""
+    data = store.read(name)
+    try:
+        decision = decode(verify_decision_file(name, data), Decision)
+    except (HistoryProblem, msgspec.MsgspecError, ValueError):
+        return None
+    instants = (decision.at, *(at for entry in decision.accepted for at in (entry.created, entry.expires)))
+    return decision if all(0 <= at < 2**63 for at in instants) else None
+
+
+class StoredDecisions:
+    """A reader of stored decisions that caches each file, for the dashboard's repeated requests."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._read = lru_cache(maxsize=4 * _MAX_DECISIONS)(partial(read_decision, store))
+
+    def newest(self) -> tuple[Decision, ...]:
+        """Return the newest decisions and the newest that used an override, oldest first.
+
+        Empty if the artifact store cannot be read.
+        """
+        try:
+            names = decision_names(self._store)
+            return tuple(
+                filter(
+                    None,
+                    map(self._read, sorted({*names[-_MAX_DECISIONS:], *[*filter(used_override, names)][-_MAX_DECISIONS:]})),
+                )
+            )
+        except ChaosError:
+            return ()
+
+
+def used_overrides(decisions: Iterable[Decision]) -> tuple[Override, ...]:
+    """Return each override that the decisions used, once, in order of creation."""
+    found = {entry.digest: entry for decision in decisions for entry in decision.accepted}
+    return tuple(sorted(found.values(), key=lambda entry: entry.created))
+
+
+def merge_stored_decisions(entries: Sequence[LogEntry], decisions: Iterable[Decision]) -> tuple[LogEntry, ...]:
+    """Return the gate log's entries together with the decisions from the history that the log lacks, oldest first.
+
+    The added entries have no hash.
+    """
+    logged = {entry.at for entry in entries if entry.kind == "decision"}
+    lacking = (one for one in decisions if one.at not in logged)
+    added = [
+        LogEntry(seq=seq, at=one.at, kind="decision", body=to_plain_data(one), before="")
+        for seq, one in enumerate(lacking, len(entries))
+    ]
+    return tuple(sorted((*entries, *added), key=lambda entry: entry.at)) if added else tuple(entries)
+
+
+def stored_overrides(store: Store) -> tuple[tuple[OverridesSnapshot, ...], dict[str, str]]:
+    """Return the overrides that the gate decisions stored in the history used, and those that they saw revoked.
+
+    The used ones serve to count renewals. The revoked ones map an override's digest to who revoked it and why. Raises
+    ChaosError.
+    """
+    decisions = list(_read_override_decisions(store))
+    return tuple(snapshot_overrides(Overrides(entries=(entry,))) for entry in used_overrides(decisions)), find_revocations(
+        decisions
+    )
+
+
+def find_revocations(decisions: Iterable[Decision]) -> dict[str, str]:
+    """Return who revoked an override and why, by its digest, as recorded in decisions.
+
+    The branch that held the revocation may be deleted later.
+    """
+    uses = (use for decision in decisions for use in decision.overrides)
+    return {use.digest: use.sentence.removeprefix(REVOKED_PREFIX) for use in uses if use.refusal == "revoked" and use.digest}
+
+
+def _read_override_decisions(store: Store) -> Iterator[Decision]:
+    """Read the stored decisions that used an override or saw a revocation."""
+    return filter(None, (read_decision(store, name) for name in filter(used_override, decision_names(store))))

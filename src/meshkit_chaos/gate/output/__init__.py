@@ -1,0 +1,1 @@
+"""A decision as text, Markdown, JSON or JUnit XML. The formats share ``wording``."""

@@ -1,0 +1,217 @@
+"""Validation of overrides: whether each one may be used at all, and whether it accepts the measured results.
+
+An override can be rejected on its own terms: it is expired, for another commit, too broad, approved by its author, a second
+renewal without a second approver, or read from the commit under test. It can also be rejected because of the results: the
+scenario did not run, exceeded the accepted value, or passed anyway.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec import Struct
+
+from meshkit_chaos.base.clock import format_iso
+from meshkit_chaos.base.formatting import format_list
+from meshkit_chaos.gate.decision.limits import completed_cleanly, has_late_measurement
+from meshkit_chaos.gate.model import RejectionCode
+from meshkit_chaos.gate.overrides.model import (
+    Override,
+    Overrides,
+    SignatureCheck,
+    has_second_approver,
+    is_same_person,
+    is_too_broad,
+)
+from meshkit_chaos.gate.overrides.renewals import SECOND_APPROVER_FROM
+from meshkit_chaos.gate.regression.comparison import find_objective
+from meshkit_chaos.gate.subject import Subject
+from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.views.clusters import cluster_of
+
+REVOKED_PREFIX = "it was revoked by "
+_ACCEPTABLE_VERDICTS = ("fail", "inconclusive")
+
+
+class OverrideRejection(Struct, frozen=True):
+    """The reason why an override is not used, as a code and a sentence."""
+
+    code: RejectionCode
+    sentence: str
+
+
+def check_override(
+    entry: Override, file: Overrides, subject: Subject, *, now: int, checked: Mapping[str, SignatureCheck]
+) -> OverrideRejection | None:
+    """Return why an override may not be used, whatever the results are, or None if it may."""
+    if entry.id in file.revoked:
+        return OverrideRejection("revoked", f"{REVOKED_PREFIX}{file.revoked[entry.id]}")
+    return (
+        _check_source(entry, file, subject)
+        or _check_scope_and_approvers(entry)
+        or _check_applicability(entry, subject, now=now, checked=checked)
+    )
+
+
+def _check_source(entry: Override, file: Overrides, subject: Subject) -> OverrideRejection | None:
+    """Reject a gate override that was read from the commit under test, an unprotected branch or an incomplete clone."""
+    if (
+        not subject.inferred
+        and _is_commit_under_test(file.commit.strip().lower(), subject)
+        and subject.matches_labels(entry.subject)
+    ):
+        return OverrideRejection("tested-commit", f"it was read from the commit under test, {file.commit}")
+    if file.instead or not file.is_approved(entry):
+        where = file.instead or "an unreviewed commit"
+        hint = "merge it into a protected branch, or add your branch to the policy's `branches`"
+        return OverrideRejection("unprotected", f"it was read from {where}; {hint}")
+    if not file.protected:
+        return OverrideRejection("unprotected", "it was not read from a protected branch; pass --overrides-ref")
+    if file.partial_clone:
+        fetch = "git remote set-branches origin '*' && git fetch origin"
+        return OverrideRejection(
+            "unprotected", f"it may have been revoked on a branch that this clone does not fetch; run: {fetch}"
+        )
+    return None
+
+
+def _is_commit_under_test(commit: str, subject: Subject) -> bool:
+    """Return whether a commit is the one under test, which a release may name by a tag or a hash of any length."""
+    names = (name.strip().lower() for name in (subject.commit, subject.full_hash))
+    return any(name and commit and (commit.startswith(name) or name.startswith(commit)) for name in names)
+
+
+def _check_scope_and_approvers(entry: Override) -> OverrideRejection | None:
+    """Reject an override that is too broad, is approved by its author, or lacks a required second approver."""
+    if is_too_broad(entry):
+        return OverrideRejection(
+            "too-broad", "it is not limited to one objective of one scenario of one build, or it lasts too long"
+        )
+    if is_same_person(entry.author, entry.approver):
+        return OverrideRejection("self-approved", f"{entry.author} cannot approve their own override")
+    if entry.renewal >= SECOND_APPROVER_FROM and not has_second_approver(entry):
+        return OverrideRejection(
+            "second-renewal", f"renewal {entry.renewal} needs a second approver, who must be a third person"
+        )
+    return None
+
+
+def _check_applicability(
+    entry: Override, subject: Subject, *, now: int, checked: Mapping[str, SignatureCheck]
+) -> OverrideRejection | None:
+    """Reject an override that is not valid at this time, is for another build, or has a bad signature."""
+    if not subject.matches_labels(entry.subject):
+        but_for_cluster = subject.matches_labels({key: value for key, value in entry.subject.items() if key != "cluster"})
+        hint = "; remove `cluster` to apply the override to the whole release" if but_for_cluster else ""
+        if entry.subject.get("commit") in subject.movable:
+            hint = "; that name can move to another commit, so write the override again with the commit's hash"
+        return OverrideRejection("other-subject", f"it is for {_format_labels(entry.subject)}{hint}")
+    if entry.created > now:
+        return OverrideRejection("not-yet", f"it was created at {format_iso(entry.created)}, which is in the future")
+    if entry.expires <= now:
+        return OverrideRejection("expired", f"it expired at {format_iso(entry.expires)}")
+    problem = checked[entry.id].problem if entry.id in checked else ""
+    return OverrideRejection("bad-signature", problem) if problem else None
+
+
+def describe_approver_proof(entry: Override, checked: Mapping[str, SignatureCheck]) -> str:
+    """Describe how the identity of an override's approver was verified."""
+    found = checked.get(entry.id)
+    if found is not None and found.signer:
+        return f"signed by {found.signer}, and the signature was verified"
+    claimed = {"review": "the pull request", "environment": "the approval record", "signature": "the signature"}
+    if entry.proof.kind in claimed:
+        reference = "" if entry.proof.kind == "signature" else f" {entry.proof.reference}"
+        return (
+            f"the gate did not verify {claimed[entry.proof.kind]}{reference} itself; it relies on branch protection for the "
+            "approver's identity"
+        )
+    return "the gate relies on branch protection for the approver's identity"
+
+
+def check_results_accepted(
+    entry: Override, results: Sequence[PastScenario], *, repeated: Collection[str] = ()
+) -> OverrideRejection | None:
+    """Return why an override does not accept all the build's results, or None if it does.
+
+    Only measured values from runs that completed and left the environment clean can be accepted. ``repeated``: the ids of
+    interrupted runs that can be accepted too, because the scenario has run to completion since.
+    """
+    if not any(find_objective(run, entry.objective) for result in results for run in result.runs):
+        return OverrideRejection("not-run", "the scenario has not run with that objective")
+    bad = find_runs_to_accept(results, entry.objective)
+    if not bad:
+        return OverrideRejection("unused", "the objective passed, so no override is needed")
+    if entry.accept.failing_nights:
+        return OverrideRejection("beyond", f"it accepts {entry.accept}, but not the results of this build's own runs")
+    for run, outcome in bad:
+        if (
+            outcome is None
+            or not (completed_cleanly(run) or run.invalidated or run.run in repeated)
+            or outcome.verdict not in _ACCEPTABLE_VERDICTS
+        ):
+            return OverrideRejection("not-run", f"run {run.run} has no pass or fail verdict that an override could accept")
+    failing = {cluster_of(outcome) for outcome in results if outcome.objectives.get(entry.objective) == "fail"}
+    if (cluster := entry.subject.get("cluster")) and failing - {cluster, ""}:
+        return OverrideRejection("beyond", f"it is for the cluster {cluster}, but other clusters failed too")
+    found = [outcome for _, outcome in bad if outcome is not None]
+    if entry.accept.within is not None:
+        return _check_accepted_time(entry, found)
+    return _check_accepted_count(entry, found, runs=[run.run for run, _ in bad])
+
+
+def find_runs_to_accept(results: Iterable[PastScenario], objective: str) -> list[tuple[PastRun, PastObjective | None]]:
+    """Return the runs in which an objective did not pass, and which an override must therefore accept.
+
+    In a result that passed or failed, runs without evidence about the objective are left out.
+    """
+    found = []
+    for result in results:
+        for run in result.runs:
+            outcome = find_objective(run, objective)
+            evidence = outcome is not None and (outcome.verdict == "fail" or has_late_measurement(run, outcome))
+            if (outcome is None or outcome.verdict != "pass") and (evidence or result.verdict not in ("pass", "fail")):
+                found.append((run, outcome))
+    return found
+
+
+def covers_passing_times(entry: Override, results: Iterable[PastScenario]) -> bool:
+    """Return whether the recovery time of every passing run is within the time that a gate override accepts.
+
+    If so, the override also excuses a slowdown relative to earlier releases.
+    """
+    seen = (find_objective(run, entry.objective) for result in results for run in result.runs)
+    timed = [one for one in seen if one is not None and one.verdict == "pass" and one.lo is not None]
+    limit = entry.accept.within
+    return limit is not None and bool(timed) and all(one.hi is not None and one.hi <= limit.ns for one in timed)
+
+
+def _check_accepted_time(entry: Override, outcomes: Iterable[PastObjective]) -> OverrideRejection | None:
+    """Reject a gate override if any run's recovery time is unmeasured, or is longer than the override accepts."""
+    assert entry.accept.within is not None
+    for outcome in outcomes:
+        if outcome.hi is None:
+            hint = "the failure is not just a measured time, so only --failing-runs can accept it"
+            return OverrideRejection("beyond", f"it accepts {entry.accept}, but {hint}: {outcome.sentence}".removesuffix(": "))
+        if outcome.hi > entry.accept.within.ns:
+            return OverrideRejection(
+                "beyond", f"it accepts {entry.accept}, but {outcome.sentence or 'a longer time was measured'}"
+            )
+    return None
+
+
+def _check_accepted_count(entry: Override, outcomes: list[PastObjective], *, runs: list[str]) -> OverrideRejection | None:
+    """Reject an override if more runs failed than it accepts, or if an undecided run has no measured time."""
+    assert entry.accept.failing_runs is not None
+    if len(outcomes) > entry.accept.failing_runs:
+        return OverrideRejection(
+            "beyond", f"it accepts {entry.accept}, but {len(outcomes)} failed: the runs {format_list(runs)}"
+        )
+    if any(one.verdict != "fail" and one.hi is None for one in outcomes):
+        return OverrideRejection("not-run", "a run has no pass or fail verdict that an override could accept")
+    return None
+
+
+def _format_labels(pairs: Mapping[str, str]) -> str:
+    """Format labels as ``key=value, key=value``."""
+    return ", ".join(f"{key}={value}" for key, value in pairs.items())

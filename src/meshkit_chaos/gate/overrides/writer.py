@@ -1,0 +1,204 @@
+"""Add overrides and revocations to the overrides file.
+
+Writers wait for each other, so that no entry is lost, and each entry is on disk before its writer continues. An entry that
+would make the file invalid is rejected. If an entry cannot be inserted, the file stays unchanged and the error shows the text
+to paste.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import shutil
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from meshkit_chaos.base.encodings import as_utf8
+from meshkit_chaos.base.errors import ChaosError, UsageError
+from meshkit_chaos.base.logs import logger
+from meshkit_chaos.gate.overrides.model import Override, Overrides
+from meshkit_chaos.history.projects.identity import detect_project
+from meshkit_chaos.scenario.input_files import build_document_error, read_document
+from meshkit_chaos.scenario.project.lookup import current_project
+from meshkit_chaos.slo.json_codec import to_plain_data
+
+if TYPE_CHECKING:
+    from meshkit_chaos.gate.overrides.model import Override, Overrides
+
+
+def append_overrides(
+    file: Path, *entries: dict[str, Any], check: Callable[[Overrides], None] | None = None
+) -> tuple[Override, ...]:
+    """Append entries to the overrides file if it stays valid, and return them as parsed.
+
+    ``check`` is called with the resulting overrides after each entry, and can raise an error to prevent the write. Raises
+    DocumentError and UsageError.
+    """
+    return _append_entries(file, entries, "overrides", check).entries[-len(entries) :]
+
+
+def append_revocation(file: Path, entry: dict[str, Any]) -> None:
+    """Append an entry that revokes an override to the overrides file. Raises DocumentError and UsageError."""
+    _append_entries(file, [entry], "revoked")
+
+
+def _append_entries(
+    file: Path, entries: Sequence[dict[str, Any]], key: str, check: Callable[[Overrides], None] | None = None
+) -> Overrides:
+    """Append entries to the list ``key`` of the overrides file under a lock, and return the resulting overrides."""
+    try:
+        with _lock_directory(file.parent) as folder:
+            text = _read_text_strictly(file) if file.exists() else "version: 1\noverrides: []\n"
+            for entry in entries:
+                text, added = _insert_entry(file, text, entry, key)
+                if check is not None:
+                    check(added)
+            _replace_atomically(file, text, folder)
+    except OSError as error:
+        raise UsageError(
+            f"{file} cannot be written: {error.strerror}", hint="choose a file in a directory that you can write to"
+        ) from error
+    return added
+
+
+@contextmanager
+def _lock_directory(folder: Path) -> Iterator[int]:
+    """Hold an exclusive lock on a directory, and provide its file descriptor.
+
+    The overrides file itself cannot be locked, because it is replaced.
+    """
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def _insert_entry(file: Path, original: str, entry: dict[str, Any], key: str) -> tuple[str, Overrides]:
+    """Add an entry to the list ``key`` in the overrides file's text, and return the new text and its overrides.
+
+    Raises DocumentError if either text is invalid, and UsageError if the entry cannot be inserted.
+    """
+    from meshkit_chaos.gate.policy.loader import load_overrides  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.scenario.yaml.insertion import append_under_key  # noqa: PLC0415  # start-up time
+
+    existing = load_overrides(original.encode(), path=str(file))
+    if existing.value is None:
+        raise build_document_error(existing.errors, {str(file): original.encode()})
+    try:
+        if key == "revoked" and key not in _top_level_keys(original):
+            original = f"{original.rstrip()}\nrevoked: []\n"
+        text = append_under_key(original, key, _format_list_item(entry))
+    except ValueError as error:
+        hint = f"nothing was written; add this to `{key}` by hand:\n{_format_list_item(entry)}"
+        raise UsageError(f"{file}: {error}", hint=hint.rstrip()) from None
+    loaded = load_overrides(text.encode(), path=str(file))
+    if loaded.value is None:
+        raise build_document_error(loaded.errors, {str(file): text.encode()})
+    return text, loaded.value
+
+
+def _top_level_keys(text: str) -> frozenset[str]:
+    """Return the top-level keys of a YAML text."""
+    from meshkit_chaos.scenario.yaml.parser import parse_yaml  # noqa: PLC0415  # start-up time
+
+    root = parse_yaml(text.encode(), path="").root
+    return frozenset(root.data) if root is not None and isinstance(root.data, dict) else frozenset()
+
+
+def _read_text_strictly(file: Path) -> str:
+    """Read a file as text, raising UsageError for invalid bytes so that rewriting it cannot corrupt other entries."""
+    try:
+        return as_utf8(read_document(file)).decode("utf-8")
+    except UnicodeDecodeError as error:
+        hint = "save the file as UTF-8; the gate cannot read it as it is"
+        raise UsageError(
+            f"{file} is not UTF-8 text: byte {error.start} is {error.object[error.start]:#04x}", hint=hint
+        ) from error
+
+
+def _replace_atomically(file: Path, text: str, directory_fd: int) -> None:
+    """Replace a file's content atomically and sync it to disk, keeping its permissions."""
+    file = file.resolve()  # keep a symbolic link intact
+    temporary = file.with_name(f".{file.name}.new")
+    with temporary.open("w", encoding="utf-8", newline="") as stream:
+        stream.write(text)
+        stream.flush()
+        os.fsync(stream.fileno())
+    if file.exists():
+        shutil.copymode(file, temporary)
+    temporary.replace(file)
+    os.fsync(directory_fd)
+
+
+def _format_list_item(entry: dict[str, Any]) -> str:
+    """Format an entry as an item of a YAML block list. Values are written as JSON, so they cannot inject YAML."""
+    lines = [f"{key}: {json.dumps(value, ensure_ascii=False)}" for key, value in entry.items()]
+    return "- " + "\n  ".join(lines) + "\n"
+
+
+def require_second_approver(overrides: Overrides, path: Path, log: Path | None) -> None:
+    """Raise UsageError if the newest override was renewed so often that it needs a second approver, and has none.
+
+    The gate also counts deleted overrides, and would reject this one after it is merged.
+    """
+    from meshkit_chaos.gate.log.audit import GateLog, verify_log  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.overrides.model import has_second_approver  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.overrides.renewals import SECOND_APPROVER_FROM, snapshots_from_log  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.reading import with_renewal_counts  # noqa: PLC0415  # start-up time
+
+    entries = verify_log(GateLog(log).read()).entries if log is not None and log.exists() else ()
+    newest = with_renewal_counts(
+        overrides,
+        path,
+        ("HEAD", "refs/remotes/origin/HEAD"),
+        [snapshots_from_log(entries, detect_project())],
+        _protected_branch_predicate(),
+    ).entries[-1]
+    if newest.renewal >= SECOND_APPROVER_FROM and not has_second_approver(newest):
+        raise UsageError(
+            f"this is renewal {newest.renewal} of the override for {newest.scenario}, {newest.objective} (deleted overrides "
+            "count too)",
+            hint="add --second-approver with a third person"
+            + ("" if "branch" in newest.subject else "; if the override is for another branch, add --subject branch=… instead"),
+        )
+
+
+def _protected_branch_predicate() -> Callable[[str], bool]:
+    """Return a function that tests whether a git branch is protected, according to the local gate policy file.
+
+    If that file cannot be read, the function uses the default branch patterns.
+    """
+    from meshkit_chaos.gate.policy.model import is_protected_branch  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.reading import read_policy  # noqa: PLC0415  # start-up time
+
+    try:
+        return read_policy(current_project().policy_file, None).reviews
+    except ChaosError:
+        return is_protected_branch
+
+
+def read_overrides_file(file: Path) -> Overrides:
+    """Load an overrides file from the working tree. Raises UsageError and DocumentError."""
+    from meshkit_chaos.gate.policy.loader import parse_overrides  # noqa: PLC0415  # start-up time
+
+    data = read_document(file)
+    loaded = parse_overrides(data, path=str(file))
+    if loaded.value is None:
+        raise build_document_error(loaded.problems, {str(file): data})
+    return loaded.value
+
+
+def log_override(entry: Override, log: Path | None, now: int) -> None:
+    """Append a new override to the gate log if there is one, and print the log's new head hash."""
+    if log is None:
+        return
+    from meshkit_chaos.gate.log.audit import GateLog  # noqa: PLC0415  # start-up time
+
+    body = {"sentence": f"{entry.id}: {entry.scenario}, {entry.objective} {entry.accept}, by {entry.approver}"}
+    logged = GateLog(log).append("override", {**body, "override": to_plain_data(entry)}, at=now)
+    logger.info(f"log head {logged.hash}")

@@ -1,0 +1,1 @@
+"""The policy file: what a release requires. Start with ``model``."""

@@ -1,0 +1,225 @@
+"""Read the gate's policy, overrides, scenarios and decisions, from the working tree or from a git ref."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.history.projects.identity import Project, area_of
+from meshkit_chaos.scenario.input_files import OVERRIDES, build_document_error, read_document
+from meshkit_chaos.scenario.project.lookup import find_project_of_policy
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from meshkit_chaos.gate.model import Decision
+    from meshkit_chaos.gate.overrides.model import Overrides
+    from meshkit_chaos.gate.overrides.renewals import OverridesSnapshot
+    from meshkit_chaos.gate.policy.model import Policy
+
+_MINIMAL_POLICY: Final = '{version: 1, match: commit, requirements: [{id: all, scenarios: ["*"]}]}'
+
+
+def read_policy(file: Path, ref: str | None) -> Policy:
+    """Load the gate policy from the working tree, or from a git ``ref`` if one is given.
+
+    Raises UsageError if the file is missing, and DocumentError with all problems if it is invalid.
+    """
+    from msgspec import structs  # noqa: PLC0415  # start-up time
+
+    from meshkit_chaos.gate.evidence.branches import find_policy_branch  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.policy.loader import load_policy  # noqa: PLC0415  # start-up time
+
+    if ref is None and not _may_exist(file):
+        raise UsageError(
+            f"the policy file {file} does not exist",
+            hint=f"pass its path with --policy, or create it; a minimal policy is {_MINIMAL_POLICY}",
+        )
+    data, commit = _read_file_at(file, ref, option="--policy-ref")
+    if data is None:
+        raise UsageError(
+            f"{file} does not exist at {ref}", hint="commit the policy to that branch; without a policy, the gate stays closed"
+        )
+    loaded = load_policy(data, path=str(file), project=find_project_of_policy(file, commit or None))
+    if loaded.value is None:
+        raise build_document_error(loaded.problems, {str(file): data})
+    policy = loaded.value.with_location(folder=str(file.parent), own_branch=find_policy_branch(ref, file.parent))
+    return structs.replace(policy, path=f"{file} at {commit}") if commit else policy
+
+
+def read_overrides_at(file: Path | None, ref: str | None) -> Overrides:
+    """Load the overrides from the working tree, or from a git ``ref`` if one is given.
+
+    If ``file`` is None and the default file does not exist, there are no overrides. Raises the same errors as ``read_policy``.
+    """
+    from msgspec import structs  # noqa: PLC0415  # start-up time
+
+    from meshkit_chaos.gate.overrides.model import Overrides  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.policy.loader import parse_overrides  # noqa: PLC0415  # start-up time
+
+    path = file or Path(OVERRIDES)
+    if file is None and ref is None and not path.is_file():
+        return Overrides()
+    data, commit = _read_file_at(path, ref, option="--overrides-ref")
+    if data is None:
+        if file is None:
+            return Overrides(commit=commit, protected=True)  # deleted overrides count as renewals
+        raise UsageError(f"{path} does not exist at {ref}", hint="check the path")
+    loaded = parse_overrides(data, path=str(path))
+    if loaded.value is None:
+        raise build_document_error(loaded.problems, {str(path): data})
+    return structs.replace(loaded.value, commit=commit, protected=ref is not None)
+
+
+def with_review_status(
+    overrides: Overrides, path: Path, ref: str, policy: Policy, past: Sequence[Sequence[OverridesSnapshot]]
+) -> Overrides:
+    """Return the gate overrides with their branch, review status, revocations and renewal counts filled in from git.
+
+    ``past`` holds the earlier contents of the overrides file that the gate log and the history recorded.
+    """
+    from msgspec import structs  # noqa: PLC0415  # start-up time
+
+    from meshkit_chaos.gate.overrides.provenance import locate_commit, may_miss_revocations  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.policy.loader import parse_overrides  # noqa: PLC0415  # start-up time
+
+    location = locate_commit(ref, overrides.commit, path, policy=policy)
+    if not overrides.entries:
+        return structs.replace(
+            with_renewal_counts(overrides, path, (overrides.commit,), past, policy.reviews), branch=location.branch
+        )
+    reviewed_data = _read_file_at(path, location.beneath, option="--overrides-ref")[0] if location.beneath else None
+    reviewed = parse_overrides(reviewed_data, path=str(path)).value if reviewed_data is not None else None
+    return structs.replace(
+        with_renewal_counts(overrides, path, (overrides.commit,), past, policy.reviews),
+        revoked=_find_revocations_elsewhere(overrides, path, policy) | overrides.revoked,
+        partial_clone=may_miss_revocations(path.parent, policy),
+        branch=location.branch,
+        instead="" if location.beneath else location.instead,
+        reviewed=frozenset(entry.digest for entry in reviewed.entries)
+        if reviewed
+        else frozenset()
+        if location.beneath
+        else None,
+    )
+
+
+def _find_revocations_elsewhere(overrides: Overrides, path: Path, policy: Policy) -> dict[str, str]:
+    """Return the revocations of these overrides on any reviewed branch, by override id.
+
+    Such a revocation ends an override, whichever branch or older commit the override is read from.
+    """
+    from meshkit_chaos.gate.overrides.provenance import versions_with_revocations  # noqa: PLC0415  # starts git
+
+    return _find_revocations(overrides, path, versions_with_revocations(path, policy))
+
+
+def find_reverted_revocations(overrides: Overrides, path: Path) -> dict[str, str]:
+    """Return the revocations of these overrides in the history of the checked-out commit, by override id."""
+    from meshkit_chaos.gate.overrides.provenance import earlier_versions  # noqa: PLC0415  # starts git
+
+    return _find_revocations(overrides, path, earlier_versions("HEAD", path))
+
+
+def _find_revocations(overrides: Overrides, path: Path, versions: Iterable[bytes]) -> dict[str, str]:
+    """Return the revocations of these overrides in other versions of their file, by override id."""
+    from meshkit_chaos.gate.policy.loader import parse_overrides  # noqa: PLC0415  # start-up time
+
+    others = filter(None, (parse_overrides(data, path=str(path)).value for data in versions))
+    ended = {entry.digest: other.revoked[entry.id] for other in others for entry in other.entries if entry.id in other.revoked}
+    return {entry.id: ended[entry.digest] for entry in overrides.entries if entry.digest in ended}
+
+
+def with_renewal_counts(
+    overrides: Overrides,
+    path: Path,
+    commits: Iterable[str],
+    past: Sequence[Sequence[OverridesSnapshot]],
+    is_protected: Callable[[str], bool],
+) -> Overrides:
+    """Return the overrides with the number of times that each was renewed.
+
+    The counts come from the file's git history up to ``commits`` and from the recorded states in ``past``.
+    """
+    from meshkit_chaos.gate.overrides.provenance import earlier_versions  # noqa: PLC0415  # starts git
+    from meshkit_chaos.gate.overrides.renewals import snapshot_overrides, with_renewals  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.policy.loader import parse_overrides  # noqa: PLC0415  # start-up time
+
+    histories = []
+    for commit in commits:
+        found = (parse_overrides(data, path=str(path)).value for data in earlier_versions(commit, path))
+        histories.append([snapshot_overrides(version) for version in found if version is not None])
+    return with_renewals(overrides, *histories, used=past, protects=is_protected)
+
+
+def read_decision_file(file: Path, project: Project) -> Decision:
+    """Read the project's gate decision from a JSON file, or its newest one from a gate log. Raises UsageError."""
+    owners = []
+    for decision in _read_decisions_newest_first(file):
+        if area_of(project, [decision.project]) is not None:
+            return decision
+        owners.append(decision.project)
+    raise UsageError(
+        f"{file} has a decision for project {owners[0]}, but none for this project, {project}",
+        hint="run the command in that project's repository",
+    )
+
+
+def read_override_decisions(files: Iterable[Path], project: Project) -> list[Decision]:
+    """Read all of the project's decisions in which an override opened the gate, oldest first. Raises UsageError."""
+    found = (one for file in files for one in _read_decisions_newest_first(file) if one.open and one.accepted)
+    return sorted((one for one in found if area_of(project, [one.project]) is not None), key=lambda one: one.at)
+
+
+def _read_decisions_newest_first(file: Path) -> Iterator[Decision]:
+    """Yield the decisions in a JSON file or a gate log. Raises UsageError if there is none."""
+    import msgspec  # noqa: PLC0415  # start-up time
+
+    from meshkit_chaos.gate.log.audit import verify_log  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.gate.model import Decision  # noqa: PLC0415  # start-up time
+    from meshkit_chaos.slo.json_codec import convert, decode  # noqa: PLC0415  # start-up time
+
+    hint = "pass the output of `gate check --format json`, or its --log file"
+    try:
+        data = file.read_bytes()
+    except OSError as error:
+        raise UsageError(f"{file} cannot be read: {error.strerror}", hint=hint) from error
+    try:
+        yield decode(data, Decision)
+    except (msgspec.MsgspecError, UnicodeDecodeError):
+        chain = verify_log(data)
+    else:
+        return
+    decisions = [entry for entry in chain.entries if entry.kind == "decision"]
+    if not decisions or chain.problems:
+        raise UsageError(f"{file} contains no decision: {'; '.join(chain.problems[:2]) or 'none was logged'}", hint=hint)
+    for entry in reversed(decisions):
+        try:
+            found = convert(entry.body, Decision)
+        except msgspec.MsgspecError as error:
+            raise UsageError(f"{file}: one of its decisions cannot be read: {error}", hint=hint) from error
+        assert isinstance(found, Decision)
+        yield found
+
+
+def _may_exist(file: Path) -> bool:
+    """Return whether a file exists. An inaccessible path counts as existing, so that reading it reports the error."""
+    try:
+        return file.exists()
+    except OSError:
+        return True
+
+
+def _read_file_at(file: Path, ref: str | None, *, option: str) -> tuple[bytes | None, str]:
+    """Return a file's content and commit at a git ``ref``, or its content in the working tree if ``ref`` is None.
+
+    The content is None if the file does not exist at the ref. ``option`` names the command-line option for error messages.
+    """
+    if ref is None:
+        return read_document(file), ""
+    from meshkit_chaos.gate.evidence.commits import read_file_at_ref  # noqa: PLC0415  # starts git
+
+    found = read_file_at_ref(ref, file, option=option)
+    return found.data, found.commit

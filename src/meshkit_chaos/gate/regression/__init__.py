@@ -1,0 +1,1 @@
+"""The statistical comparison of a build with earlier releases. Start with ``check``."""

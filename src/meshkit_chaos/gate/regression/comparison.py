@@ -1,0 +1,194 @@
+"""Statistical comparison of a build's runs with those of earlier releases.
+
+Failures are compared with Fisher's test and times with the rank test, which gives one comparison per objective, kind and
+release. The configured false alarm rate applies to one objective. It is divided among the two tests and all compared releases
+(Bonferroni), so that picking the worst comparison does not raise it. Intervals are treated conservatively: an earlier time
+counts with its upper bound, and a new time with its lower bound.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from msgspec import Struct
+
+from meshkit_chaos.base.formatting import format_count, format_lower_bound, format_upper_bound
+from meshkit_chaos.gate.model import Comparison
+from meshkit_chaos.gate.policy.model import MAX_BASELINE_RUNS, Baseline, Regression
+from meshkit_chaos.history.model import PastObjective, PastRun, PastScenario
+from meshkit_chaos.history.trends.statistics import (
+    TimeInterval,
+    count_slower_pairs,
+    fisher_critical_failures,
+    fisher_min_p_value,
+    fisher_p_value,
+    fisher_power,
+    interval_median,
+    rank_power,
+    rank_test,
+)
+
+WORST_TIME: Final = TimeInterval(2**62, None)
+"""The placeholder for a run that should have a measured time but has none. No real time is longer."""
+
+
+class ObjectiveSample(Struct, frozen=True, kw_only=True):
+    """The statistics of one objective: the number of runs, how many did not pass, and the times to compare."""
+
+    runs: int
+    failures: int
+    times: tuple[TimeInterval, ...]
+    accepted: int = 0
+    """The failed runs that an override accepts. They are no slowdown themselves, but must not hide one in the other runs."""
+
+
+class BaselineRelease(Struct, frozen=True):
+    """The runs of one earlier release, newest first, that a build is compared with to detect a regression."""
+
+    name: str
+    runs: tuple[PastRun, ...]
+
+
+def group_releases(results: Sequence[PastScenario], rules: Baseline) -> tuple[BaselineRelease, ...]:
+    """Group results by release, and return the newest releases that have enough runs, up to the policy's limit.
+
+    Input and output are newest first.
+    """
+    grouped: dict[str, list[PastRun]] = {}
+    for result in results:
+        if rules.releases_by and rules.releases_by not in result.subject:
+            continue
+        name = result.subject.get(rules.releases_by, "") if rules.releases_by else "the baseline"
+        grouped.setdefault(name, []).extend(run for run in result.runs if run.verdict in ("pass", "fail"))
+    enough = (
+        BaselineRelease(name, tuple(runs[:MAX_BASELINE_RUNS])) for name, runs in grouped.items() if len(runs) >= rules.at_least
+    )
+    return tuple(enough)[: rules.releases]
+
+
+def compare_with_releases(
+    objective: str, *, new: ObjectiveSample, earlier: Sequence[BaselineRelease], rules: Regression
+) -> tuple[Comparison, ...]:
+    """Compare one objective's failures and times with each earlier release. Empty if there is too little data."""
+    return compare_samples(
+        objective,
+        new=new,
+        earlier=[(release.name, baseline_sample(release.runs, objective)) for release in earlier],
+        rules=rules,
+    )
+
+
+def compare_samples(
+    objective: str, *, new: ObjectiveSample, earlier: Sequence[tuple[str, ObjectiveSample]], rules: Regression
+) -> tuple[Comparison, ...]:
+    """Compare a new sample with the sample of each earlier release, by failure rate and by time."""
+    olds = [(name, old) for name, old in earlier if old.runs >= rules.baseline.at_least]
+    if not olds or not new.runs:
+        return ()
+    level = rules.false_alarms.value / (2 * len(olds))
+    found = [_compare_failure_rates(objective, name, old=old, new=new, level=level, rules=rules) for name, old in olds]
+    timed = [(name, old) for name, old in olds if len(old.times) >= rules.baseline.at_least]
+    if new.times:
+        found += [_compare_times(objective, name, old=old, new=new, level=level, rules=rules) for name, old in timed]
+    return tuple(found)
+
+
+def baseline_sample(runs: Iterable[PastRun], objective: str) -> ObjectiveSample:
+    """Count one objective's runs and failures in an earlier release, and collect its recovery times for comparison.
+
+    The times of failed runs are left out, so that a slow release does not become the standard.
+    """
+    seen = [one for run in runs if (one := find_objective(run, objective)) and one.verdict in ("pass", "fail")]
+    times = tuple(TimeInterval(one.lo, one.hi) for one in seen if one.verdict == "pass" and one.lo is not None)
+    return ObjectiveSample(runs=len(seen), failures=sum(one.verdict == "fail" for one in seen), times=times)
+
+
+def candidate_sample(results: Iterable[PastScenario], objective: str, *, failures_accepted: bool) -> ObjectiveSample:
+    """Count one objective's runs and failures in the build under test, and collect its recovery times for comparison.
+
+    An undecided run counts as the worst possible time, so that losing evidence never helps.
+    """
+    seen = [find_objective(run, objective) for result in results for run in result.runs]
+    times: list[TimeInterval] = []
+    for outcome in seen:
+        if outcome is None or outcome.verdict not in ("pass", "fail"):
+            times.append(WORST_TIME)
+        elif outcome.verdict == "pass" and outcome.lo is not None:
+            times.append(TimeInterval(outcome.lo, outcome.hi))
+    accepted = sum(outcome is not None and outcome.verdict == "fail" for outcome in seen) if failures_accepted else 0
+    failures = sum(outcome is None or outcome.verdict != "pass" for outcome in seen)
+    return ObjectiveSample(runs=len(seen), failures=failures, times=tuple(times), accepted=accepted)
+
+
+def find_objective(run: PastRun, name: str) -> PastObjective | None:
+    """Return the outcome of the named objective in a past run, or None if the run does not have that objective."""
+    return next((one for one in run.objectives if one.name == name), None)
+
+
+def _compare_failure_rates(
+    objective: str, release: str, *, old: ObjectiveSample, new: ObjectiveSample, level: float, rules: Regression
+) -> Comparison:
+    """Test with Fisher's exact test whether an objective fails more often than in one earlier release."""
+    numbers = {"old_failures": old.failures, "old_runs": old.runs, "new_runs": new.runs}
+    p = fisher_p_value(new_failures=new.failures, **numbers)
+    before, after = old.failures / old.runs, new.failures / new.runs
+    enough = new.failures >= rules.minimum_failures and after - before > rules.dead_band.value
+    needs = fisher_critical_failures(level, **numbers)
+    if needs is not None:
+        beyond_band = next((k for k in range(needs, new.runs + 1) if k / new.runs - before > rules.dead_band.value), None)
+        needs = None if beyond_band is None else max(beyond_band, rules.minimum_failures)
+    sentence = f"{new.failures} of {format_count(new.runs, 'run')} did not pass; {old.failures} of {old.runs} in {release}"
+    return Comparison(
+        objective=objective,
+        kind="failures",
+        release=release,
+        old=old.runs,
+        new=new.runs,
+        p=p,
+        level=level,
+        least=1.0 if needs is None or needs > new.runs else fisher_min_p_value(**numbers),
+        power=fisher_power(needs, new_runs=new.runs, failure_rate=rules.alternative.fails.value),
+        worse=p <= level and enough,
+        sentence=sentence,
+    )
+
+
+def _compare_times(
+    objective: str, release: str, *, old: ObjectiveSample, new: ObjectiveSample, level: float, rules: Regression
+) -> Comparison:
+    """Test with the rank test whether an objective's times are longer than in one earlier release."""
+    ranked = (*new.times, *[WORST_TIME] * new.accepted)
+    test = rank_test(old.times, ranked)
+    before, after = interval_median(old.times, upper=True), interval_median(new.times, upper=False)
+    is_large = after > before * (1 + rules.effect.value)
+    return Comparison(
+        objective=objective,
+        kind="time",
+        release=release,
+        old=len(old.times),
+        new=len(ranked),
+        p=test.p,
+        level=level,
+        least=test.least,
+        power=rank_power(level, old_runs=len(old.times), new_runs=len(ranked), slower=rules.alternative.slower.value),
+        worse=test.p <= level and is_large,
+        sentence=f"median at least {_format_lower_bound(after)}; at most {_format_upper_bound(before)} in {release}; "
+        f"{_describe_slower_pairs(old, new)}",
+    )
+
+
+def _describe_slower_pairs(old: ObjectiveSample, new: ObjectiveSample) -> str:
+    """Describe in how many pairs of a new and an old run the new run is certainly slower."""
+    pairs = len(old.times) * len(new.times)
+    return f"clearly slower in {count_slower_pairs(old.times, new.times)} of {format_count(pairs, 'pair')} of runs"
+
+
+def _format_lower_bound(ns: float) -> str:
+    """Format the lower bound of a duration in ns, or return ``unbounded`` if it stands for a missing measurement."""
+    return "unbounded" if ns >= WORST_TIME.lo else format_lower_bound(int(ns))
+
+
+def _format_upper_bound(ns: float) -> str:
+    """Format the upper bound of a duration in ns, or return ``unbounded`` if it is infinite."""
+    return "unbounded" if ns == float("inf") else format_upper_bound(int(ns))

@@ -1,0 +1,1 @@
+"""Checks that a policy blocks what it should, on a made-up history. Start with ``checks``."""

@@ -1,0 +1,1 @@
+"""Turns a results directory into what the history stores. Start with ``evaluation``."""

@@ -1,0 +1,1 @@
+"""The SQLite or PostgreSQL database that indexes the stored files, and can be rebuilt from them. Start with ``tables``."""

@@ -1,0 +1,1 @@
+"""Verifying, repairing and pruning a history. Start with ``verification``."""

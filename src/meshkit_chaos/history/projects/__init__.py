@@ -1,0 +1,1 @@
+"""Keeps the projects that share a history apart. Start with ``identity``."""

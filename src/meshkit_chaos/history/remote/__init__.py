@@ -1,0 +1,1 @@
+"""Pushing to and pulling from a shared remote. Start with ``transfer``."""

@@ -1,1 +1,0 @@
-"""Native binaries: classifying files with evidence, building them, and running exactly the copy that was verified."""

@@ -1,0 +1,1 @@
+"""Decides which notifications an event needs, without sending any. Start with ``results``."""

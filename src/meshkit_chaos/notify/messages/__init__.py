@@ -1,0 +1,1 @@
+"""What notifications say, independent of any channel. Start with ``content``."""

@@ -1,0 +1,1 @@
+"""The transactional queue of notifications. Start with ``table``."""

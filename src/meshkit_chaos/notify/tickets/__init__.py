@@ -1,0 +1,1 @@
+"""What the issue tracker channels share: one ticket for each failure cause. Start with ``lifecycle``."""

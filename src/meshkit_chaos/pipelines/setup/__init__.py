@@ -1,1 +1,0 @@
-"""What generated pipelines need from a repository and its runners: clusters, secrets and programs."""

@@ -1,0 +1,1 @@
+"""The SVG charts of the report, and the axes and marks that the dashboard shares. Start with ``run``."""

@@ -1,0 +1,1 @@
+"""Tests scenarios against simulated systems and recorded runs, and proposes such tests. Start with ``files``."""

@@ -1,0 +1,1 @@
+"""The clients that send operations to the system during a run. Start with ``runner``."""

@@ -1,0 +1,1 @@
+"""The frozen model of an environment file, and ``extends``. Start with ``model``."""

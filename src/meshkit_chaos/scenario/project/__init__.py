@@ -1,0 +1,1 @@
+"""The project file, ``chaos-project.yaml``. Start with ``settings``."""

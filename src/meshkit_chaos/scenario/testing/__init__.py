@@ -1,0 +1,1 @@
+"""Scenario tests, which check a scenario's verdict against a simulated system. Start with ``model``."""

@@ -1,0 +1,1 @@
+"""Reads YAML with positions, validates it against pydantic models, and reports problems. Start with ``parser``."""

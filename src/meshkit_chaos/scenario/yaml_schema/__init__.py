@@ -1,1 +1,0 @@
-"""The keys of scenario, environment and test files, with their types and descriptions."""

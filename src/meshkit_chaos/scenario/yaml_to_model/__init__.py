@@ -1,1 +1,0 @@
-"""Turn validated files into frozen values, with every default filled in."""

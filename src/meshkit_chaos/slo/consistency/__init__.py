@@ -1,0 +1,1 @@
+"""Checks a workload's history against a consistency model. Start with ``registry``."""

@@ -1,0 +1,94 @@
+"""The ``set`` model, and the lost writes of a set or log whose members never agreed on its contents."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Hashable, Sequence
+
+from msgspec import structs
+
+from meshkit_chaos.slo.consistency.operations import (
+    MAX_WITNESS,
+    NEVER,
+    Anomaly,
+    KeyResult,
+    Operation,
+    first_and_last,
+    hashable,
+    in_order,
+)
+
+
+def find_missing_writes(operations: Sequence[Operation], diverged: Collection[str]) -> tuple[Anomaly, ...]:
+    """Return the acknowledged values that any of the ``diverged`` members lacks, as one anomaly.
+
+    The final read ends with the key that the members disagree about. A log's empty answers are not in the history.
+    """
+    reads = [operation for operation in operations if operation.f == "read" and operation.outcome == "ok"]
+    if not (reads and diverged):
+        return ()
+    key = reads[-1].key
+    answers = {read.member: read for read in reads if read.key == key and read.member in diverged}
+    held = [set(map(hashable, answers[member].value or ())) if member in answers else set() for member in diverged]
+    written = (
+        operation
+        for operation in operations
+        if operation.f in ("add", "enqueue") and operation.outcome == "ok" and operation.key == key
+    )
+    missing = [one for one in written if not all(hashable(one.value) in values for values in held)]
+    witness = in_order((*first_and_last(missing), *list(answers.values())[:2]))
+    return (Anomaly(kind="lost", affected=tuple(missing), witness=witness),) if missing else ()
+
+
+def check_set(operations: Sequence[Operation]) -> KeyResult:
+    """Find the lost and the unexpected values of one set.
+
+    Only the last read shows a loss, because an earlier one may merely be stale. Reads that overlap with it are just as final,
+    so a value is lost if all of them lack it, and in doubt if only some do.
+    """
+    reads = [operation for operation in operations if operation.f == "read" and operation.outcome == "ok"]
+    adds = [operation for operation in operations if operation.f == "add"]
+    acknowledged = [add for add in adds if add.outcome == "ok"]
+    if not reads:
+        return KeyResult(doubt="there is no final read" if acknowledged else "")
+    lost: dict[int, Operation] = {}
+    lacking: list[Operation] = []
+    doubt, returned = "", set[Hashable]()
+    for read in (one for one in reads if one.end > reads[-1].start):
+        present = set(map(hashable, read.value or ()))
+        returned |= present
+        missing = [one for one in acknowledged if hashable(one.value) not in present]
+        if certain := {one.start: one for one in missing if one.end < read.start}:
+            lost |= certain
+            lacking.append(read)
+        if read is reads[-1] and len(certain) < len(missing):
+            doubt = "there is no final read: the last read began before the last write was acknowledged"
+    if disputed := [start for start, one in lost.items() if hashable(one.value) in returned]:
+        doubt = doubt or "the last reads overlap, and only some of them returned every acknowledged value"
+        for start in disputed:
+            del lost[start]
+    anomalies = _find_unexpected(adds, reads)
+    if lost:
+        affected = in_order(lost.values())
+        witness = in_order((*first_and_last(list(affected)), *lacking[:2]))
+        anomalies = (Anomaly(kind="lost", affected=affected, witness=witness), *anomalies)
+    return KeyResult(anomalies, doubt)
+
+
+def _find_unexpected(adds: Sequence[Operation], reads: Sequence[Operation]) -> tuple[Anomaly, ...]:
+    """Find the values that a read returned although nobody had tried to add them, or every attempt had failed."""
+    first_attempt = {hashable(add.value): add.start for add in reversed(adds) if add.outcome != "fail"}
+    found: dict[Hashable, Operation] = {}
+    for read in reads:
+        for value in read.value or ():
+            if first_attempt.get(hashable(value), NEVER) > read.end:
+                found.setdefault(hashable(value), read_of(read, value))
+    if not found:
+        return ()
+    value, read = next(iter(found.items()))
+    attempts = [add for add in adds if hashable(add.value) == value][:3]
+    return (Anomaly(kind="unexpected", affected=tuple(found.values()), witness=in_order((*attempts, read))),)
+
+
+def read_of(read: Operation, value: object) -> Operation:
+    """Return an operation for a proof. If it returned more values than can be shown, only the one that matters is kept."""
+    return structs.replace(read, value=[value, "…"]) if read.f in ("read", "drain") and len(read.value) > MAX_WITNESS else read

@@ -1,0 +1,1 @@
+"""Decides whether trouble in the test setup explains a missed objective. Start with ``findings``."""

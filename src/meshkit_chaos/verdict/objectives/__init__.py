@@ -1,0 +1,1 @@
+"""Evaluates each type of objective (SLO). Start with ``dispatch``."""

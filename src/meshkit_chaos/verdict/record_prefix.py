@@ -1,0 +1,18 @@
+"""The beginning of a record, which shows whether a failure was already proven when something went wrong."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from meshkit_chaos.slo.consistency.jepsen_format import events_before
+from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.record import Record
+
+
+def cut_at(record: Record, time: int) -> Record:
+    """Return the record as if the runner had crashed just before a monotonic time."""
+    entries = tuple(entry for entry in record.entries if entry.t < time)
+    last = ev.Entry(seq=len(entries), t=time, event=ev.AbortDecided(reason="the rest of the record is ignored"))
+    rounds = {source: tuple(one for one in every if one.end <= time) for source, every in record.samples.rounds.items()}
+    histories = {name: b"\n".join(events_before(lines.splitlines(), time)) for name, lines in record.histories.items()}
+    return replace(record, entries=(*entries, last), samples=replace(record.samples, rounds=rounds), histories=histories)

@@ -1,1 +1,0 @@
-"""The framework for YAML files: parsing with positions, validation against a grammar, lint rules and error messages."""
