@@ -13,7 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from random import Random
 
-sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "promql"))
+sys.path.insert(0, str(Path(__file__).parent.parent / "tests" / "slo" / "promql"))
 
 from prometheus_server import PrometheusServer
 

@@ -1,15 +1,11 @@
-"""Provides a test repository, and makes the fake trackers and pipeline runners of other test directories importable."""
+"""Provides a test repository."""
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 
 import pytest
 from made_up_repository import MadeUpRepository
-
-for directory in ("notify", "pipelines", "history", "gate", "run"):
-    sys.path.append(str(Path(__file__).parents[1] / directory))
 
 
 @pytest.fixture

@@ -25,6 +25,7 @@ from meshkit_chaos.environments.commands.processes import read_argv
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 PACKS = Path(meshkit_chaos.__file__).with_name("packs")
+HELPER_MODULES = {"meshkit_chaos.run.builds.worktree_cleanup", "meshkit_chaos.run.rollback.watchdog"}
 BISECT = ("bisect", "--good", "good")
 KILLS = int(os.environ.get("MESHKIT_CHAOS_BISECT_KILLS", "12"))
 
@@ -70,7 +71,7 @@ def test_repeatedly_killed_search_still_finishes(repository: MadeUpRepository) -
             assert "commits from" in process.stderr.readline()
             time.sleep(chance.uniform(0, 4))
             stop_command(process.pid)
-            helpers = [pid for pid in find_test_processes(repository) if any(word.endswith("_main") for word in read_argv(pid))]
+            helpers = [pid for pid in find_test_processes(repository) if HELPER_MODULES.intersection(read_argv(pid))]
             for pid in helpers if number % 3 == 2 else ():
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 from pathlib import Path
 
 import pytest
+from team_repository import TeamRepository
 
 from meshkit_chaos.cli.app import run
-
-for directory in ("pipelines", "notify", "history", "run"):
-    sys.path.insert(0, str(Path(__file__).parents[1] / directory))
 
 
 @pytest.fixture(autouse=True)
@@ -27,8 +24,6 @@ def outside_ci(tmp_path, monkeypatch):
 
 @pytest.fixture
 def team(tmp_path, monkeypatch, capsys):
-    from team_repository import TeamRepository  # noqa: PLC0415  # needs the path above
-
     return TeamRepository(tmp_path, monkeypatch, capsys)
 
 

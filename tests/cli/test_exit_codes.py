@@ -425,19 +425,19 @@ class StuckMesh(SimulatedEnvironment):
 
 
 FAILURES_AFTER_RUNS = [
-    ("execution.report_file_writer.render_html_report", raise_internal_error),
-    ("execution.report_file_writer.junit_xml", raise_internal_error),
-    ("execution.report_file_writer.encode_verdict", raise_internal_error),
-    ("execution.report_file_writer.render_summary", raise_internal_error),
-    ("execution.report_file_writer.build_run_report", raise_internal_error),
-    ("execution.report_file_writer.format_verdict_table", raise_internal_error),
-    ("execution.report_file_writer.read_results", raise_internal_error),
-    ("execution.report_file_writer.read_results", raise_keyboard_interrupt),
-    ("cli.run.print_verdict", raise_internal_error),
-    ("campaign.scenario_loop.judge", raise_internal_error),
-    ("campaign.scenario_loop.judge", raise_keyboard_interrupt),
-    ("campaign.scenario_loop.build_invocation_verdict", raise_internal_error),
-    ("execution.run_progress_output.ProgressReporter.on_verdict", raise_internal_error),
+    ("report.files.render_html_report", raise_internal_error),
+    ("report.files.junit_xml", raise_internal_error),
+    ("report.files.encode_verdict", raise_internal_error),
+    ("report.files.render_summary", raise_internal_error),
+    ("report.files.build_run_report", raise_internal_error),
+    ("report.files.format_verdict_table", raise_internal_error),
+    ("report.files.read_results", raise_internal_error),
+    ("report.files.read_results", raise_keyboard_interrupt),
+    ("cli.running.run.print_verdict", raise_internal_error),
+    ("run.campaign.judge", raise_internal_error),
+    ("run.campaign.judge", raise_keyboard_interrupt),
+    ("run.campaign.build_invocation_verdict", raise_internal_error),
+    ("run.progress.ProgressReporter.on_verdict", raise_internal_error),
 ]
 
 

@@ -11,6 +11,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from history_builder import open_test_history
+from postgres_server import run_postgres
 
 from meshkit_chaos.dashboard.export import export_site as export
 
@@ -18,16 +20,13 @@ if TYPE_CHECKING:
     from browser_test_site import BrowserTestSite
 
 HERE = Path(__file__).parent
-for folder in (*HERE.glob("[a-z]*/"), *(HERE.parent / name for name in ("gate", "history", "run"))):
+for folder in HERE.glob("[a-z]*/"):
     sys.path.insert(0, str(folder))
 
 
 @pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.slow)])
 def location(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
     """The location of an empty history, in SQLite or PostgreSQL."""
-    from history_builder import open_test_history  # noqa: PLC0415  # importable only after sys.path is extended
-    from postgres_server import run_postgres  # noqa: PLC0415  # as above
-
     if request.param == "postgres":
         with run_postgres() as url:
             yield url

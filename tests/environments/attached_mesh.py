@@ -193,7 +193,7 @@ def find_watchdogs(folder: Path) -> list[int]:
     for place in Path("/proc").glob("[0-9]*/cmdline"):
         with contextlib.suppress(OSError):
             words = place.read_bytes().decode(errors="replace")
-            if "watchdog_main" in words and f"{folder}/" in words:
+            if "meshkit_chaos.run.rollback.watchdog" in words and f"{folder}/" in words:
                 found.append(int(place.parent.name))
     return found
 

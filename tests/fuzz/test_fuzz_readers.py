@@ -34,7 +34,7 @@ from meshkit_chaos.verdict.journal.record import Record, fault_windows, outstand
 from meshkit_chaos.verdict.journal.sample_codec import Block, decode_block
 from thoroughness import examples
 
-STORED_JOURNALS = sorted((Path(__file__).parents[1] / "journals").glob(f"*/{JOURNAL}"))
+STORED_JOURNALS = sorted((Path(__file__).parents[1] / "verdict" / "journals").glob(f"*/{JOURNAL}"))
 RECORDS = {path.parent.name: read_record(path.parent) for path in STORED_JOURNALS}
 PASSING_JOURNALS = [path for path in STORED_JOURNALS if judge(RECORDS[path.parent.name]).verdict == "pass"]
 LAB = load_environment((files("meshkit_chaos") / "demo" / "etcd-lab.yaml").read_bytes(), path="etcd-lab.yaml").value

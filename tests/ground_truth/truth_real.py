@@ -2,9 +2,9 @@
 
 python tests/ground_truth/truth_real.py 0 40     checks a range of seeds on local processes
 
-To test another kind of environment, pass ``run_case`` a subclass of ``Director``, as ``tests/containers/truth_compose.py``
-does. Its members must be called as in ``truth_cases.MEMBERS``, have a port called ``http``, and run ``truth_member.py`` with
-the shared directory mounted.
+To test another kind of environment, pass ``run_case`` a subclass of ``Director``, as
+``tests/environments/compose/truth_compose.py`` does. Its members must be called as in ``truth_cases.MEMBERS``, have a port
+called ``http``, and run ``truth_member.py`` with the shared directory mounted.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ def test_migrations_match_the_table_definitions(tmp_path: Path, *, migrated: boo
         assert connection.exec_driver_sql("SELECT version_num FROM alembic_version").scalars().all() == [SCHEMA_VERSION]
     database.close()
     config = Config()
-    config.set_main_option("script_location", str(Path(str(meshkit_chaos.history.__file__)).with_name("migrations")))
+    config.set_main_option("script_location", str(Path(str(meshkit_chaos.history.__file__)).with_name("index") / "migrations"))
     assert ScriptDirectory.from_config(config).get_current_head() == SCHEMA_VERSION
 
 

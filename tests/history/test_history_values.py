@@ -66,7 +66,7 @@ def test_an_announced_scenario_without_a_result_is_kept(tmp_path: Path) -> None:
 
 def test_plans_of_old_records_keep_their_digests() -> None:
     """An old record's plan keeps its digest, although the grammar has gained keys since it was imported."""
-    old = read_record(Path(__file__).parents[1] / "journals" / "simulated-two-faults-pass")
+    old = read_record(Path(__file__).parents[1] / "verdict" / "journals" / "simulated-two-faults-pass")
     assert plan_digest(old) == "4a4181df1727d72e8a2f4367ac91627b091e091a28643666467210414fd1e04f"
 
 

@@ -6,7 +6,6 @@ import importlib.util
 import math
 import os
 import statistics
-import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -19,8 +18,6 @@ from leftovers import LEFTOVERS_PROPERTY
 TIME_PROPERTY = "lab time"
 DISRUPTION_PROPERTY = "lab blow"
 _HERE = Path(__file__).parent
-for directory in ("pipelines", "notify"):  # nightly run tests reuse the helpers of these directories
-    sys.path.append(str(_HERE.parent / directory))
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -77,7 +77,7 @@ class LiveProcess:
 
     @property
     def is_watchdog(self) -> bool:
-        return "watchdog_main" in self.words
+        return "meshkit_chaos.run.rollback.watchdog" in self.words
 
     @property
     def is_member(self) -> bool:

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import os
 import signal
-import sys
 from collections.abc import Callable, Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 from lab_runs import WAIT_TIMEOUT_S, LabRun, Sandbox, as_json, assert_passed, assert_undone, wait_for
+from network_traces import NetworkTraces  # the tests of the network look for the same traces
 from test_lab_crashes import kill_both
 
 from meshkit_chaos.base.errors import CannotRun
@@ -20,9 +19,6 @@ from meshkit_chaos.environments.registry import environment_folder
 from meshkit_chaos.faults import SWITCH
 from meshkit_chaos.scenario.environment.model import NetworkSettings
 from meshkit_chaos.verdict.journal import events as ev
-
-sys.path.insert(0, str(Path(__file__).parents[1] / "network"))
-from network_traces import NetworkTraces  # the tests of the network look for the same traces
 
 ID = "standing-network"
 SCENARIOS = """

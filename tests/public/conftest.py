@@ -2,7 +2,6 @@
 
 import json
 import os
-import sys
 from pathlib import Path
 
 import pytest
@@ -10,7 +9,6 @@ import pytest
 from unpacking import untar
 
 HERE = Path(__file__).parent
-sys.path += [str(HERE.parent / name) for name in ("run", "notify", "gate", "history")]  # their helpers are reused here
 
 
 @pytest.fixture(params=sorted((HERE / "releases").glob("*.tar.xz")), ids=lambda archive: archive.name.partition(".")[0])

@@ -21,7 +21,7 @@ from types import MappingProxyType
 
 from meshkit_chaos.ci.pipelines.generator import PINS
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 STANDINS = Path(__file__).parent / "standins"
 
 

@@ -1,15 +1,16 @@
-"""Fixtures for the pipeline tests, which reuse the lab, tracker, chat and file mesh helpers of other test directories."""
+"""Fixtures for the pipeline tests."""
 
 from __future__ import annotations
 
 import importlib.util
-import sys
 from pathlib import Path
 
 import pytest
 
-for directory in ("lab", "notify", "cli", "history", "run"):
-    sys.path.insert(0, str(Path(__file__).parents[1] / directory))
+
+@pytest.fixture
+def outside_ci() -> None:
+    """Turn off the parent folder's automatic fixture: these tests choose their own directory and variables."""
 
 
 @pytest.fixture(scope="session")

@@ -16,7 +16,7 @@ from meshkit_chaos.ci.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.ci.pipelines.settings import PipelineSettings, validate_settings
 from meshkit_chaos.scenario.project.settings import Cluster, ProjectSettings
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 COMPOSITE_ACTION = "action.yml"
 
 INSTALL = f"python -m pip install 'meshkit-chaos @ git+https://forge.example/mesh/chaos@{'5' * 40}'"

@@ -12,8 +12,8 @@ from meshkit_chaos.ci.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.cli.app import run
 from meshkit_chaos.verdict.model import EnvironmentName, InvocationVerdict, Repetition, VerdictName
 
-SIMULATED = Path(__file__).resolve().parents[2] / "src/meshkit_chaos/starter/simulated-mesh.yaml"
-SCENARIOS = Path(__file__).resolve().parents[2] / "src/meshkit_chaos/demo/chaos-scenarios.yaml"
+SIMULATED = Path(__file__).resolve().parents[3] / "src/meshkit_chaos/starter/simulated-mesh.yaml"
+SCENARIOS = Path(__file__).resolve().parents[3] / "src/meshkit_chaos/demo/chaos-scenarios.yaml"
 
 
 def make_scenario_verdict(name: str, verdict: VerdictName, *, sentence: str = "why", flaky: bool = False) -> Repetition:

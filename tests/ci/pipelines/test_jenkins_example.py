@@ -56,7 +56,7 @@ def test_the_jenkinsfile_releases_only_a_commit_that_passed(tmp_path) -> None:
 
 def test_the_install_script_installs_the_pinned_versions(tmp_path, monkeypatch) -> None:
     """Every installed dependency has the version in the constraints. This test uses pip's configured index."""
-    constraints = shutil.copy(ROOT / "src/meshkit_chaos/pipelines/constraints.txt", tmp_path / "chaos-constraints.txt")
+    constraints = shutil.copy(ROOT / "src/meshkit_chaos/ci/pipelines/constraints.txt", tmp_path / "chaos-constraints.txt")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("TOOL_SOURCE", str(ROOT))
     subprocess.run(["sh", "-c", PAGE.partition("```shell\n")[2].partition("```")[0]], check=True)

@@ -34,7 +34,7 @@ def install(**settings: object) -> BinaryFacts:
 @pytest.fixture(autouse=True)
 def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Work in a copy of the Python project, whose `app` has links of every kind."""
-    monkeypatch.chdir(shutil.copytree(Path(__file__).parents[1] / "bisect" / "python_project", tmp_path / "a project"))
+    monkeypatch.chdir(shutil.copytree(Path(__file__).parents[2] / "bisect" / "python_project", tmp_path / "a project"))
     shell(
         "git init -q; git add .; mkdir shared; echo 1 > shared/a; ln -s ../app shared/back; cd app; ln -s ../shared shared;"
         'ln -s server.py alias; ln -s "$PWD/server.py" absolute; ln -s /bin/sh sh; ln -s loop loop; ln -s . self'

@@ -1,6 +1,6 @@
 """Fixtures that share one real Kubernetes cluster between all tests and workers of a pytest run.
 
-To use them in another directory, add this directory to ``sys.path`` and import all four, as ``conftest.py`` does here.
+To use them in another directory, import all four, as ``conftest.py`` does here.
 """
 
 from __future__ import annotations

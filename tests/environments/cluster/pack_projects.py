@@ -12,7 +12,7 @@ from pathlib import Path
 
 from cluster_access import Namespace
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 HELPER_IMAGE = "localhost/helper:1"
 EXAMPLES = {
     "etcd": ("etcd/kubernetes/k8s/etcd.yaml", "localhost/etcd:1", ("etcd",)),

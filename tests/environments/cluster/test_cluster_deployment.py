@@ -18,7 +18,7 @@ from echo_system import EchoSystem, step, workload
 
 pytestmark = [pytest.mark.lab, pytest.mark.slow]
 nightly = pytest.mark.nightly
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 
 
 @nightly

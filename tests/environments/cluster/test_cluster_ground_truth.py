@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-import sys
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
-
-sys.path.append(str(Path(__file__).parents[1] / "ground_truth"))
-
 from cluster_access import Namespace
 from test_truth_examples import case, fault, outage, within
 from truth_cases import Case

@@ -4,18 +4,13 @@ from __future__ import annotations
 
 import os
 import shutil
-import sys
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-
-for directory in ("lab", "pipelines", "notify", "ground_truth", "bisect"):
-    sys.path.append(str(Path(__file__).parents[1] / directory))
-
-from lab_runs import Sandbox  # noqa: E402  # found through the lines above
-from private_docker_engine import PrivateEngine, in_network_of  # noqa: E402  # as above
+from lab_runs import Sandbox
+from private_docker_engine import PrivateEngine, in_network_of
 
 
 @pytest.fixture(scope="session")

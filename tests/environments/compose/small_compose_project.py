@@ -20,7 +20,7 @@ from meshkit_chaos.faults import LinkPolicy, Shape
 from meshkit_chaos.scenario.loading import load_environment
 from meshkit_chaos.slo import Duration
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 GOSSIP_PORT = 7946
 SERVER = """
     image: local/busybox

@@ -30,7 +30,7 @@ from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.input_files import load_environment_file, load_scenarios_for
 from meshkit_chaos.slo import Duration
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 EXAMPLE = ROOT / "examples" / "etcd" / "kubernetes"
 PACK = ROOT / "src" / "meshkit_chaos" / "packs" / "etcd"
 MINUTE = Duration.parse("1m")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import sys
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -21,7 +20,6 @@ from meshkit_chaos.environments.network.isolated.messages import assign_addresse
 from meshkit_chaos.faults import SWITCH, Unshape
 from meshkit_chaos.scenario.environment.model import NetworkSettings as Network
 
-sys.path[:0] = [str(Path(__file__).parents[1] / directory) for directory in ("run", "lab", "environments")]
 T = TypeVar("T")
 NAMES = ("a", "b", "c")
 WithLab = Callable[[Callable[[Lab], Awaitable[T]]], T]

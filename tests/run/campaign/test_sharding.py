@@ -14,7 +14,7 @@ from meshkit_chaos.run.request import Shard
 from meshkit_chaos.scenario.loading import load_scenarios
 from meshkit_chaos.verdict.invocation_log import InvocationStarted, read_invocation_log
 
-ROOT = Path(__file__).resolve().parents[2] / "src/meshkit_chaos"
+ROOT = Path(__file__).resolve().parents[3] / "src/meshkit_chaos"
 LOADED = load_scenarios((ROOT / "demo/chaos-scenarios.yaml").read_bytes(), path="x").value
 assert LOADED is not None
 FOUR = LOADED.scenarios

@@ -22,7 +22,7 @@ from meshkit_chaos.scenario.testing.model import ExpectedResult
 from meshkit_chaos.verdict.model import Verdict
 from thoroughness import examples, sample_cases
 
-DEMO = Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo"
+DEMO = Path(__file__).parents[3] / "src" / "meshkit_chaos" / "demo"
 
 SHARDS = """version: 1
 indicators:

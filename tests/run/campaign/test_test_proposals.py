@@ -14,7 +14,7 @@ from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.testing.loading import load_tests
 from thoroughness import sample_cases
 
-DEMO = Path(__file__).parents[2] / "src" / "meshkit_chaos" / "demo"
+DEMO = Path(__file__).parents[3] / "src" / "meshkit_chaos" / "demo"
 
 
 def load_demo_environment() -> EnvironmentDescription:

@@ -1,4 +1,4 @@
-"""Replays simulated runs. ``python tests/simulation/replay.py SEED`` prints one run, and ``FIRST-LAST`` summarises many."""
+"""Replays simulated runs. ``python tests/run/simulation/replay.py SEED`` prints one run, and ``FIRST-LAST`` summarises many."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ def _run(seeds: range) -> Counter[str]:
         run, broken = replay_seed(seed)
         seen[run.verdict.verdict] += 1
         seen[run.verdict.environment] += 1
-        wrong += [f"python tests/simulation/replay.py {seed}  # {told[:300]}" for told in broken]
+        wrong += [f"python tests/run/simulation/replay.py {seed}  # {told[:300]}" for told in broken]
     assert not wrong, "\n".join(wrong)
     return seen
 

@@ -18,7 +18,7 @@ from meshkit_chaos.environments.kinds.simulated.scripted import ScriptedEnvironm
 from meshkit_chaos.environments.kinds.simulated.workload_store import SimulatedClient, WorkloadStore
 from meshkit_chaos.environments.sampling.prober import Prober
 from meshkit_chaos.history.model import ResultQuery
-from meshkit_chaos.history.opening import read_history
+from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.report.console import _describe_other_objectives
 from meshkit_chaos.report.html.views import _summarise_untimed_finding
 from meshkit_chaos.run.scenario_tests.runner import simulate_scenario
@@ -251,7 +251,7 @@ def test_the_history_stores_the_amount_lost_and_verifies():
     assert command("history", "verify", "--history", "h").code == 0
     assert command("dashboard", "export", "site", "--history", "h").code == 0
     assert any("loss period of each run" in page.read_text() for page in Path("site").rglob("*.html"))
-    with read_history("h", artifacts=None) as history:
+    with open_history("h") as history:
         (result,) = history.results(ResultQuery())
     stored = next(one for one in result.runs[0].objectives if one.name == "consistent-data")
     assert (stored.hi, stored.limit) == (0, 2 * 10**9)

@@ -22,7 +22,7 @@ pytestmark = [
     pytest.mark.skipif(shutil.which("redis-sentinel") is None, reason="apt-get install redis-server redis-sentinel"),
 ]
 RUNS = range(int(os.environ.get("MESHKIT_CHAOS_CONSISTENCY_RUNS", "1")))
-CLIENT = Path(__file__).parents[2] / "examples/workload-client/client.py"
+CLIENT = Path(__file__).parents[3] / "examples/workload-client/client.py"
 SECRET = "hunter2-very-secret"
 LONE_SURROGATE = "print(json.dumps({'type': 'info', 'error': chr(0xD800)}), flush=True); continue"
 

@@ -1,7 +1,7 @@
-"""Archives a run's record as a regression test: ``python tests/journals/keep.py RUN_FOLDER NAME "what it shows"``.
+"""Archives a run's record as a regression test: ``python tests/verdict/journals/keep.py RUN_FOLDER NAME "what it shows"``.
 
-The script copies the journal and its sample blocks into ``tests/journals/NAME``, evaluates the record, and writes the verdict
-that every later version must reproduce byte for byte. Review that verdict before you commit it, because it becomes the
+The script copies the journal and its sample blocks into ``tests/verdict/journals/NAME``, evaluates the record, and writes the
+verdict that every later version must reproduce byte for byte. Review that verdict before you commit it, because it becomes the
 reference.
 """
 
@@ -33,7 +33,7 @@ def keep(run: Path, name: str, why: str) -> Path:
             shutil.copyfile(run / SAMPLES / entry.event.block, folder / SAMPLES / entry.event.block)
     (folder / "README").write_text(why.strip() + "\n", encoding="utf-8")
     size = sum(path.stat().st_size for path in folder.rglob("*") if path.is_file())
-    places = (b"/home/", b"/root/", b"/Users/", str(HERE.parents[1]).encode())
+    places = (b"/home/", b"/root/", b"/Users/", str(HERE.parents[2]).encode())
     private = [text for text in places if text in (folder / JOURNAL).read_bytes()]
     if size > MAX_BYTES or private:
         shutil.rmtree(folder)

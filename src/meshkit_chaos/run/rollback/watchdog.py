@@ -37,7 +37,7 @@ _DEADLINE_GRACE_NS: Final = 2 * 10**9
 def main() -> int:
     """Watch the runner, roll back its run if necessary, and return the exit code.
 
-    Usage: ``watchdog_main RUN_FOLDER RUNNER_PID RUNNER_START [LEASE …] -- [COMMAND …]``. It prints ``ready`` once it is
+    Usage: ``watchdog RUN_FOLDER RUNNER_PID RUNNER_START [LEASE …] -- [COMMAND …]``. It prints ``ready`` once it is
     watching.
     """
     folder, pid, started = Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
