@@ -152,12 +152,13 @@ def test_pages_name_no_machine_and_no_registry(name: str) -> None:
 
 
 def test_architecture_lists_packages_in_layer_order() -> None:
-    """The table of packages has the rows of the import contract, from the last layer to the first."""
+    """The table of packages gives each package the level that it has in the import contract."""
     contract = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["importlinter"]["contracts"]
     layers = next(one for one in contract if one["type"] == "layers")["layers"]
-    wanted = [set(re.findall(r"\w+", layer)) for layer in reversed(layers)]
-    table = PAGES["ARCHITECTURE.md"].text.partition("| Package |")[2].partition("\n\n")[0]
-    documented = [set(re.findall(r"`(\w+)`", row.split("|")[1])) for row in table.splitlines() if row.startswith("| `")]
+    wanted = {name: str(level) for level, layer in enumerate(reversed(layers), 1) for name in re.findall(r"\w+", layer)}
+    documented = {
+        name: level for level, name in re.findall(r"^\| (\d+) \| `(\w+)`", PAGES["ARCHITECTURE.md"].text, re.MULTILINE)
+    }
     assert documented == wanted
 
 

@@ -123,7 +123,7 @@ def test_every_condition_that_processes_declare_has_a_handler():
 
 def test_every_platform_with_templates_is_registered_and_named_in_the_help():
     """Without this, the tests of each registered platform would silently leave out a new one."""
-    assert {folder.name for folder in (ROOT / "src/meshkit_chaos/pipelines/templates").iterdir()} == set(PLATFORMS)
+    assert {folder.name for folder in (ROOT / "src/meshkit_chaos/ci/pipelines/templates").iterdir()} == set(PLATFORMS)
     assert all(platform.title in pipelines_command.help for platform in PLATFORMS.values())
 
 
@@ -138,7 +138,7 @@ def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path,
         *platform.notification_templates,
         *platform.comparison_templates,
     }
-    folder = ROOT / "src/meshkit_chaos/pipelines/templates" / name
+    folder = ROOT / "src/meshkit_chaos/ci/pipelines/templates" / name
     assert {file.name for file in folder.glob("[!_]*.j2")} == templates
     assert run(["init", "--simulated"]) == run(["pipelines", "init", name, "--env", "simulated-mesh.yaml"]) == 0
     files = [*platform.templates.values(), *platform.user_templates.values()]

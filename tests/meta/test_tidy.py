@@ -136,7 +136,9 @@ def clock_readings(source: Source) -> Iterator[str]:
 
 def test_time_enters_at_one_place() -> None:
     """Only ``clock`` reads clocks. All other code is given one, so that it can run in virtual time."""
-    read = [place for source in shipped() if source.name != "src/meshkit_chaos/clock.py" for place in clock_readings(source)]
+    read = [
+        place for source in shipped() if source.name != "src/meshkit_chaos/base/clock.py" for place in clock_readings(source)
+    ]
     assert not read, f"take a Clock from meshkit_chaos.base.clock:\n{listed(read)}"
 
 

@@ -1,1 +1,4 @@
-"""Tools for scenario authors: lint any type of file, add a scenario, and copy a pack."""
+"""Tools for scenario authors: lint any type of file, add a scenario, copy a pack, and derive files from a running system.
+
+Start with ``lint`` or ``new_scenario``.
+"""

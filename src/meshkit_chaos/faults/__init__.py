@@ -1,6 +1,9 @@
-"""The definitions of all faults, and of the actions (levers) that inject and revert them.
+"""The definitions of all faults, and of the actions (levers) that inject and revert them. Start with ``kind``, then
+``builtin``.
 
-This package contains only data and pure functions.
+This package contains only data and pure functions. A fault that leaves its members responsive can overlap with others.
+``evidence`` decides for every kind of environment whether an injection took effect. Every observation is passed to every active
+injection, so evidence outlives the counters that showed it.
 """
 
 from meshkit_chaos.faults.actions import (

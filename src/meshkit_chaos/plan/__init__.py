@@ -1,4 +1,9 @@
-"""Deterministic planning of a run from a scenario, an environment and a seed, or the reasons why it cannot run."""
+"""Turns a scenario, an environment and a seed into a plan, or lists why it cannot run. Start with ``nodes``, then ``planner``.
+
+Each node starts when its predecessors have finished. Repetitions and ramps are expanded. An environment declares its levers
+before planning, so the planner can list every problem at once. Planning changes nothing, although the ``plan`` command may
+query a Docker Engine or a cluster, and test its kernel in a short-lived container.
+"""
 
 from meshkit_chaos.plan.compiler import compile_steps, fault_steps, seeded_jitter
 from meshkit_chaos.plan.control_run import without_faults

@@ -1,4 +1,4 @@
-"""Reports of runs, invocations, builds and gate decisions as JUnit XML, JSON, Markdown, HTML and console text.
+"""Reports of runs and invocations as console text, JSON, JUnit XML, Markdown and HTML. Start with ``data``, then ``files``.
 
-Import each format from its own module, so that printing a gate decision does not load the HTML renderer.
+Import each format from its own module, so that printing text does not load the HTML renderer.
 """

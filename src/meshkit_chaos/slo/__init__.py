@@ -1,4 +1,7 @@
-"""Value types for SLIs and SLOs: quantities, thresholds, indicators, probes and objectives. No clock or I/O."""
+"""Defines what is measured: quantities, thresholds, indicators, probes and objectives. ``verdict`` evaluates them.
+
+Start with ``objective``.
+"""
 
 from meshkit_chaos.slo.objective import Form, Indicator, IndicatorKind, Missing, Objective, PhaseName
 from meshkit_chaos.slo.probe import Check, CheckResult, CommandCheck, HttpCheck, Probe, TcpCheck

@@ -22,6 +22,7 @@ import random
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from importlib.resources import files
 from typing import Final
 
 from msgspec import Struct, structs
@@ -31,6 +32,8 @@ from meshkit_chaos.environments.network.isolated.netem_settings import Netem, se
 from meshkit_chaos.faults import LinkPolicy, Shape
 from meshkit_chaos.faults.link_policy import UNLISTED
 
+NETWORK_HELPER_SCRIPT: Final = files(__package__).joinpath("network_helper.sh").read_text(encoding="utf-8")
+"""The script that installs the rules in a network namespace."""
 QDISCS_BY_FAULT: Final = {"bandwidth": ("htb",)} | dict.fromkeys(
     ("latency", "duplication", "reordering", "corruption"), ("htb", "netem")
 )

@@ -1,4 +1,9 @@
-"""A parser and evaluator for a subset of PromQL, over recorded samples. Start with ``evaluator``."""
+"""A parser and evaluator for a subset of PromQL, over recorded samples. Start with ``evaluator``.
+
+A library parses the query, and the evaluator computes it both during a run and afterwards. Anything outside the subset is
+rejected when the file is read, because an approximated query would not be evidence. The record has monotonic time and our own
+``member`` label; ``target_labels`` translates them during evaluation, so older records have the same meaning.
+"""
 
 from meshkit_chaos.slo.promql.errors import EvaluationError, PromQLError, UnsupportedPromQL
 from meshkit_chaos.slo.promql.evaluator import Evaluator, evaluate

@@ -1,4 +1,8 @@
-"""Turns recorded samples into an indicator's good, bad and unknown states. Start with ``tracker``."""
+"""Turns recorded samples into an indicator's good, bad and unknown states. Start with ``tracker``.
+
+Guard rails, conditions, prerequisites and the steady state use this package during a run, so they agree with the evaluation on
+every round. A round is also unknown if one member's series is NaN, or has disappeared although the member responds.
+"""
 
 from meshkit_chaos.verdict.indicators.journal_facts import JournalFacts
 from meshkit_chaos.verdict.indicators.sources import SCRAPE, describe_unrecorded, primary_source, probes_by_name

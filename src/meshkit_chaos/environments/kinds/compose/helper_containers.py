@@ -19,7 +19,7 @@ from typing import Final
 from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.compose.engine.client import GONE, strip_frame_headers
 from meshkit_chaos.environments.kinds.compose.engine.containers import Container, ProjectContainers
-from meshkit_chaos.environments.link_rules.helper import NETWORK_HELPER_SCRIPT
+from meshkit_chaos.environments.link_rules.rules import NETWORK_HELPER_SCRIPT
 
 HELPER_LABEL: Final = "meshkit-chaos.helper-of"
 HELPER_BUILD_CONTEXT: Final = Path(__file__).with_name("helper_image")

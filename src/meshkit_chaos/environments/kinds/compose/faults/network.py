@@ -22,7 +22,7 @@ from meshkit_chaos.environments.kinds.compose.engine.containers import Container
 from meshkit_chaos.environments.kinds.compose.helper_containers import NETWORK_RULES, HelperCommandFailed, HelperContainers
 from meshkit_chaos.environments.kinds.compose.members.addresses import AddressBook
 from meshkit_chaos.environments.kinds.compose.undo_records import UndoRecords
-from meshkit_chaos.environments.link_rules.helper import count_packets, find_detour
+from meshkit_chaos.environments.link_rules.counters import count_packets, find_detour
 from meshkit_chaos.environments.link_rules.rules import (
     DISCARD_QUEUE,
     InstalledRules,

@@ -161,11 +161,7 @@ async def survey_project(
         *reject_socket_users(socket_users, shared=shared),
         *_reject_uncopied((one for one in places if one.source not in socket_users.values()), shared, running),
         *reject_requests_to_stack(outside, original["name"]),
-        *(
-            EnvironmentProblem(f"the external volume {name} does not exist", hint=f"run `docker volume create {name}`")
-            for name, volume in volumes.items()
-            if volume is None
-        ),
+        *(_reject_missing_volume(name) for name, volume in volumes.items() if volume is None),
         *(require_host_ports(isolated, await find_host_addresses(engine)) if declared is None else ()),
         *find_host_name_conflicts(isolated, running),
         *find_port_conflicts(needed, running, local=local),
@@ -226,6 +222,10 @@ def _reject_uncopied(
         if place.why_not_copied and not place.read_only and not _is_listed(place, shared):
             hint = f"mount it read-only, replace it in another Compose file, or add `shared: [{place.source}]` under `compose`"
             yield EnvironmentProblem(place.describe(running), hint=hint)
+
+
+def _reject_missing_volume(name: str) -> EnvironmentProblem:
+    return EnvironmentProblem(f"the external volume {name} does not exist", hint=f"run `docker volume create {name}`")
 
 
 def _resolve_shared(state: EnvironmentState, model: ComposeModel) -> tuple[str, ...]:

@@ -23,7 +23,7 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.session import HelperG
 from meshkit_chaos.environments.kinds.kubernetes.lease import decode_notes
 from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
 from meshkit_chaos.environments.kinds.kubernetes.pods.services import cluster_addresses, services_of, target_ports
-from meshkit_chaos.environments.link_rules.helper import count_packets, find_detour
+from meshkit_chaos.environments.link_rules.counters import count_packets, find_detour
 from meshkit_chaos.environments.link_rules.rules import (
     InstalledRules,
     LinkEndpoint,

@@ -9,7 +9,7 @@ from meshkit_chaos.environments.kinds.kubernetes.actions.pause import build_node
 from meshkit_chaos.environments.kinds.kubernetes.actions.usage import NOBODY_UID
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, dig
 from meshkit_chaos.environments.kinds.kubernetes.pods.members import MemberPod
-from meshkit_chaos.environments.link_rules.helper import NETWORK_HELPER_SCRIPT
+from meshkit_chaos.environments.link_rules.rules import NETWORK_HELPER_SCRIPT
 
 HELPER_PREFIX: Final = "meshkit-chaos-"
 """The start of the name of every helper container."""

@@ -1,10 +1,8 @@
-"""The script of the helper that installs rules in a network namespace, and the evidence from their counters."""
+"""The evidence from the counters of installed rules: how many packets a fault affected, and whether any went around it."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from importlib.resources import files
-from typing import Final
 
 from meshkit_chaos.environments.link_rules.rules import (
     DISCARD_QUEUE,
@@ -14,8 +12,6 @@ from meshkit_chaos.environments.link_rules.rules import (
     layer_key_of_table,
 )
 from meshkit_chaos.faults import PacketCounts
-
-NETWORK_HELPER_SCRIPT: Final = files(__package__).joinpath("network_helper.sh").read_text(encoding="utf-8")
 
 
 def find_detour(layer: LinkLayer, found: Mapping[str, InstalledRules]) -> str:

@@ -40,31 +40,31 @@ def copy_of(folder: Path) -> Path:
     return folder / "src"
 
 
-def test_rooms_import_only_from_rooms_above() -> None:
+def test_packages_import_only_from_lower_levels() -> None:
     """The project satisfies its import contract."""
     result = lint(ROOT, SRC)
     assert result.returncode == 0, result.stdout + result.stderr
     assert "1 kept, 0 broken" in result.stdout
 
 
-@pytest.mark.parametrize(("room", "other"), sample_cases([("slo", "cli"), ("journal", "run"), ("measure", "environments")]))
-def test_a_wrong_import_is_told_with_both_rooms(tmp_path: Path, room: str, other: str) -> None:
+@pytest.mark.parametrize(("package", "other"), sample_cases([("slo", "cli"), ("verdict", "run"), ("run", "gate")]))
+def test_wrong_import_is_reported_with_both_packages(tmp_path: Path, package: str, other: str) -> None:
     """An import against the layer order is reported with both packages and the line."""
     src = copy_of(tmp_path)
-    wrong = src / "meshkit_chaos" / room / "wrongly_placed.py"
-    wrong.write_text(f'"""Stands in the wrong room."""\n\nimport meshkit_chaos.{other}\n', encoding="utf-8")
+    wrong = src / "meshkit_chaos" / package / "wrongly_placed.py"
+    wrong.write_text(f'"""Is in the wrong package."""\n\nimport meshkit_chaos.{other}\n', encoding="utf-8")
     result = lint(tmp_path, src)
     assert result.returncode == 1, result.stdout + result.stderr
-    assert f"meshkit_chaos.{room} is not allowed to import meshkit_chaos.{other}" in result.stdout
-    assert f"meshkit_chaos.{room}.wrongly_placed -> meshkit_chaos.{other}" in result.stdout
+    assert f"meshkit_chaos.{package} is not allowed to import meshkit_chaos.{other}" in result.stdout
+    assert f"meshkit_chaos.{package}.wrongly_placed -> meshkit_chaos.{other}" in result.stdout
     assert "l.3" in result.stdout
 
 
-def test_a_new_room_must_be_given_its_place(tmp_path: Path) -> None:
+def test_new_package_needs_a_level(tmp_path: Path) -> None:
     """A package that the layer order does not list breaks the contract."""
     src = copy_of(tmp_path)
     (src / "meshkit_chaos" / "attic").mkdir()
-    (src / "meshkit_chaos" / "attic" / "__init__.py").write_text('"""A room without a place."""\n', encoding="utf-8")
+    (src / "meshkit_chaos" / "attic" / "__init__.py").write_text('"""A package without a level."""\n', encoding="utf-8")
     result = lint(tmp_path, src)
     assert result.returncode == 1, result.stdout + result.stderr
     assert "attic" in result.stdout
@@ -117,7 +117,7 @@ def test_every_module_is_imported_without_a_warning() -> None:
 
 
 CHANNELS = "meshkit_chaos.notify.channels"
-RECEIVERS = {"src/meshkit_chaos/cli/notify_listen.py"}
+RECEIVERS = {"src/meshkit_chaos/cli/notify/commands.py"}
 """The modules that act as the server of one specific channel."""
 
 
