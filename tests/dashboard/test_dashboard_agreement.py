@@ -64,14 +64,14 @@ class WatchedRepository(Repository):
             decision = json.loads(self.tool("gate", "check", *REFS, *options)[1])
             assert "topic" not in sections
             assert f"{'You can' if decision['open'] else 'Do not'} release {commit[:7]} on {branch}" in sections[branch], branch
-            self.compare_rows(site, sections[branch], branch, decision)
+            self.compare_rows(site, StatusFeeds(sources), sections[branch], branch, decision)
             if branch == "main":
                 assert decision["sentence"] in html.unescape(site.page("gate.html"))
                 assert f"meshkit_chaos_gate_open {int(decision['open'])}" in StatusFeeds(sources).metrics()
                 assert ("blocked" not in StatusFeeds(sources).render_badge_at("release.svg")) == decision["open"]
             self.findings.counts.update(item["code"] for item in decision["items"])
 
-    def compare_rows(self, site, section, branch, decision):
+    def compare_rows(self, site, feeds, section, branch, decision):
         bad = [item for item in decision["items"] if item["code"] != "passed" and item["scenario"]]
         for item in {item["scenario"]: item for item in reversed(bad)}.values():
             row = read_row(section, item["scenario"])
@@ -82,9 +82,22 @@ class WatchedRepository(Repository):
             if page := site.page(f"scenario/{item['scenario']}.html"):
                 own = read_row(page.partition(f'data-answer="{branch}"')[2], item["scenario"])
                 assert own.replace("../", "").partition("</dl>")[0] == row.partition("</dl>")[0]
+            if item["verdict"] == "fail":
+                measured, limit = map(float, re.search(r"<strong>([\d.]+).*?limit ([\d.]+)", row).groups())
+                assert measured > limit, (item, row)
+            if branch == "main" and item["scenario"] in feeds.metrics():
+                assert "✓" not in feeds.render_badge_at(f"scenario/{item['scenario']}.svg"), item
+            if good := item["last_good"]:
+                self.check_last_good(item, good["subject"]["commit"])
             if item["code"] == "waived" and item["verdict"] == "fail":
                 assert ">overridden<" in site.page("grid.html")
-                assert "in use until" in site.page(f"invocation/{item['invocation']}.html")
+                assert "in use until" in site.page(f"invocation/{item['evidence']}.html")
+
+    def check_last_good(self, item, commit):
+        """The last good commit never failed in the cluster in which the first bad one did, or in any if there is none."""
+        clusters = [item["first_bad"]["subject"]["cluster"]] if item["first_bad"] else CLUSTERS
+        own = [one for one in self.life.results if one.commit == commit and one.scenario.id == item["scenario"]]
+        assert not [one for one in own if one.cluster in clusters and not one.edited and one.took > one.scenario.limit], item
 
 
 def read_row(markup, scenario):

@@ -128,3 +128,12 @@ def test_filters_and_search_find_what_the_pages_show():
         read("search.html?q=T-1")
         page.locator("#q").fill("core")
         assert page.locator("[data-count]").inner_text() == "Press Enter to search"
+
+
+def test_a_page_says_when_its_answer_has_expired():
+    """An export or an open tab can be read after the override has expired."""
+    with showing(SITUATIONS["overridden"]()) as (read, page):
+        page.clock.set_fixed_time("2026-11-29T00:00:00Z")
+        assert read("index.html").startswith("You can release")
+        page.clock.set_fixed_time("2026-12-02T00:00:00Z")
+        assert read("index.html").startswith("This answer is out of date")

@@ -56,8 +56,8 @@ _VERDICT_CODES: Final[dict[VerdictName, ItemCode]] = {
     "invalid": "invalid",
     "not-run": "not-run",
 }
-_RETIRED_AFTER: Final = Duration.parse("14d")
-"""Without a gate, a scenario is no longer listed if its branch has run for this long without it."""
+RETIRED_AFTER: Final = Duration.parse("14d")
+"""A scenario that the gate does not require is no longer listed if its branch has run for this long without it."""
 
 
 class Row(Struct, frozen=True, kw_only=True):
@@ -207,7 +207,7 @@ def _describe_without_gate(sources: DataSources, build: Build, *, of_build: bool
     for name in sorted({*newest.announced} - present):
         yield Item(requirement="", scenario=name, mode="shadow", code="missing", sentence="it left no valid result")
     for standing in standings.values():
-        if standing.latest.invocation in own if of_build else standing.latest.at >= build.at - _RETIRED_AFTER.ns:
+        if standing.latest.invocation in own if of_build else standing.latest.at >= build.at - RETIRED_AFTER.ns:
             yield _describe_result(sources, standing.worst, build.branch)
 
 

@@ -110,6 +110,7 @@ def build_sources(
         "--overrides": overrides,
         "--overrides-ref": overrides_ref,
         "--allowed-signers": allowed_signers,
+        "--log": log,
     }
     clock, overview = SystemClock(), DatabaseOverview(history.database)
     return DataSources(

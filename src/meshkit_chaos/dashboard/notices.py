@@ -43,19 +43,23 @@ def ticket_name(delivery: Delivery) -> str:
     return f"#{reference}" if reference.isdecimal() else reference
 
 
-def is_about(delivery: Delivery, scenario: str, branch: str) -> bool:
-    """Return whether a delivery reports on a scenario's failure on a branch. The oldest deliveries have no branch."""
+def is_about(delivery: Delivery, scenario: str, branch: str, environment_class: str) -> bool:
+    """Return whether a delivery reports on a scenario on a branch, in one environment class or, with "", in any.
+
+    The oldest deliveries have no branch.
+    """
     action = delivery.action
     is_on_branch = is_same_branch(action.branch or "", branch, nightly={})
-    return is_on_branch and any(cause.scenario == scenario for cause in action.causes)
+    causes = (cause for cause in action.causes if cause.scenario == scenario)
+    return is_on_branch and any(environment_class in ("", cause.environment_class) for cause in causes)
 
 
-def find_ticket(deliveries: Sequence[Delivery], scenario: str, branch: str) -> TicketLink | None:
+def find_ticket(deliveries: Sequence[Delivery], scenario: str, branch: str, environment_class: str) -> TicketLink | None:
     """Return the newest ticket about a scenario on a branch that has not been closed."""
     seen: set[tuple[str, str]] = set()
     for delivery in deliveries:
         thread = delivery.action.channel, delivery.action.thread
-        if thread not in seen and ticket_name(delivery) and is_about(delivery, scenario, branch):
+        if thread not in seen and ticket_name(delivery) and is_about(delivery, scenario, branch, environment_class):
             if delivery.action.occasion != "recovered":
                 return TicketLink(ticket_name(delivery), web_link(delivery))
             seen.add(thread)
@@ -67,7 +71,7 @@ def is_notified(deliveries: Sequence[Delivery], failure: ResultCell, branch: str
     if any(failure.invocation in delivery.action.invocations for delivery in deliveries):
         return True
     for delivery in deliveries:
-        if is_about(delivery, failure.scenario, branch):
+        if is_about(delivery, failure.scenario, branch, failure.environment_class):
             if delivery.action.occasion != "recovered":
                 return True
             if delivery.action.at < failure.at:

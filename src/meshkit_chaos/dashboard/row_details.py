@@ -13,6 +13,7 @@ from meshkit_chaos.base.formatting import format_duration, format_measured_time
 from meshkit_chaos.dashboard.answers import Answer, Row
 from meshkit_chaos.dashboard.notices import TicketLink, find_ticket, is_notified, load_deliveries
 from meshkit_chaos.dashboard.sources import DataSources
+from meshkit_chaos.gate.decision.limits import hold_to_limits
 from meshkit_chaos.gate.model import Item
 from meshkit_chaos.gate.overrides.model import Override
 from meshkit_chaos.history.model import PastScenario, ResultCell, ResultQuery
@@ -69,8 +70,12 @@ def _load_row_details(sources: DataSources, answer: Answer, row: Row) -> RowDeta
     if not row.scenario:
         return RowDetails(steps=tuple(steps))
     results, shown = _load_results(sources, answer, row)
-    cell = summarise_as_cell(shown) if shown else None
-    failure = shown if shown and shown.verdict == "fail" and item.verdict != "pass" else None
+    cell = summarise_as_cell(hold_to_limits(shown, item.lower_limits)) if shown else None
+    cells = [summarise_as_cell(hold_to_limits(result, item.lower_limits)) for result in results[:TREND_RESULTS]]
+    # No checkout reproduces an experiment, and nobody is notified of one.
+    failure = (
+        shown if shown and shown.verdict == "fail" and item.verdict != "pass" and not shown.context.is_experiment else None
+    )
     if failure and row.status != "waived" and not (steps and steps[0].commands):
         checkout = f" in a checkout of {short_build_name(failure.subject)}" * ("commit" in failure.subject)
         steps[:1] = [Step(f"Fix it and test the new build. To reproduce the failure{checkout}", (_reproduction(failure),))]
@@ -80,14 +85,14 @@ def _load_row_details(sources: DataSources, answer: Answer, row: Row) -> RowDeta
     return RowDetails(
         measured=format_measured_time(cell.lo, cell.hi) if cell and cell.lo is not None and not cell.is_loss else "",
         limit=format_duration(cell.limit) if cell and cell.limit is not None else "",
-        trend=_draw_trend([summarise_as_cell(result) for result in results[:TREND_RESULTS]][::-1], branch),
+        trend=_draw_trend(cells[::-1], branch),
         cause=cause,
         is_drift=is_drift,
         compare="" if is_drift else build_compare_url(sources.settings.compare, *commits),
-        ticket=find_ticket(deliveries, row.scenario, branch),
+        ticket=find_ticket(deliveries, row.scenario, branch, shown.environment_class if shown else ""),
         is_unnotified=failure is not None and not is_notified(deliveries, summarise_as_cell(failure), branch),
         overrides=tuple(override for override in sources.overrides().entries if override.id in item.overrides),
-        steps=tuple(steps),
+        steps=tuple(steps if row.blocks else steps[:1]),  # the alternatives are overrides, which only a blocking row needs
     )
 
 

@@ -119,7 +119,8 @@ class Item(Struct, frozen=True, kw_only=True):
     passed there. ``remedy``: how to satisfy the check. ``simulated``: the item is based on a simulated environment.
     ``commands``: the commands contained in ``remedy``. ``eased``: the ways in which the build's scenario is less strict than on
     the protected branch. ``rule``: the number of the gate rule that the item does not meet, or 0. ``evidence``: the invocation
-    whose result the sentence describes, which may have tested another build.
+    whose result the sentence describes, which may have tested another build. ``lower_limits``: the required limits, in ns by
+    objective, which that result misses although it met its own.
     """
 
     requirement: str
@@ -143,6 +144,7 @@ class Item(Struct, frozen=True, kw_only=True):
     commands: tuple[str, ...] = ()
     rule: int = 0
     evidence: str = ""
+    lower_limits: dict[str, int] = {}
 
     @property
     def blocks(self) -> bool:

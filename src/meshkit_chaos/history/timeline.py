@@ -149,6 +149,13 @@ def find_streak(
     return longest
 
 
+def find_last_good(results: Sequence[PastScenario]) -> PastScenario | None:
+    """Return the newest pass of a commit that failed nowhere. ``results`` are sorted newest first."""
+    failed = [one for one in results if one.verdict == "fail" and not one.context.is_experiment]
+    passes = (one for one in results if one.verdict == "pass" and not one.context.is_experiment)
+    return next((one for one in passes if not _is_luck(one, failed)), None)
+
+
 def oldest_streak(streaks: Iterable[Streak]) -> Streak:
     """Return the streak that began first, out of those of one failure in several clusters."""
     return min(streaks, key=lambda streak: (streak.first_bad.at, streak.first_bad.invocation))

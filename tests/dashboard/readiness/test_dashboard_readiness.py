@@ -2,6 +2,7 @@
 
 import pytest
 from gate_builders import HOUR, NOW, SECOND, make_overrides, make_policy, make_result, make_run
+from msgspec import structs
 from page_reading import badge_text, make_sources, page_text
 
 from meshkit_chaos.dashboard.answers import answer_branches, answer_default_branch
@@ -42,7 +43,7 @@ def night(age, verdict="pass", *, branch="main", labels=None, scenario="leader-k
     )
 
 
-def delivery(occasion="first-failure", *, did="opened", hours=1, branch="main", **more):
+def delivery(occasion="first-failure", *, did="opened", hours=1, branch="main", environment_class="lab-1", **more):
     action = NotifyAction(
         key=f"{occasion}{hours}",
         channel="tracker",
@@ -51,7 +52,7 @@ def delivery(occasion="first-failure", *, did="opened", hours=1, branch="main", 
         message=Message(title="It fails", lead="", tone="bad"),
         reason="",
         at=NOW - hours * HOUR,
-        causes=(Cause(kind="failed", scenario="leader-killed"),),
+        causes=(Cause(kind="failed", scenario="leader-killed", environment_class=environment_class),),
         branch=branch,
         **more,
     )
@@ -204,3 +205,43 @@ def test_a_renamed_scenario_has_one_row():
     renamed = make_result("fail", scenario="new", was="leader-killed", commit=commit(0))
     (row,) = answer_default_branch(make_sources(renamed, night(1))).rows
     assert (row.scenario, row.item.last_good.subject["commit"]) == ("new", commit(1))
+
+
+def test_an_overridden_row_shows_the_accepted_failure():
+    """A later pass in another cluster does not make the accepted failure look harmless."""
+    failed, passed = night(0, "fail", labels={"cluster": "eu"}), night(0, labels={"cluster": "us"})
+    sources = make_sources(
+        structs.replace(passed, at=failed.at + 1),
+        failed,
+        policy=make_policy(ALL),
+        overrides=make_overrides(OVERRIDE % commit(0)),
+    )
+    (row,) = answer_default_branch(sources).rows
+    assert (row.word, row.item.evidence, row.item.first_bad.invocation) == ("Overridden", failed.invocation, failed.invocation)
+
+
+def test_a_notification_covers_only_its_environment_class():
+    """An open ticket about another class is neither this failure's ticket, nor a sign that anyone knows of it."""
+    sources = make_sources(night(0, "fail"), policy=make_policy(ALL), deliveries=[delivery(environment_class="other")])
+    assert "none nobody was notified" in page_text(sources)
+
+
+def test_the_last_good_commit_failed_in_no_cluster():
+    """For a missing result, a pass does not make a commit good that failed somewhere else."""
+    policy = make_policy(ALL.replace("['*']", "['*'], clusters: [eu, us]"))
+    results = [night(0, labels={"cluster": "us"}), night(1, labels={"cluster": "us"}), night(2, labels={"cluster": "us"})]
+    (row,) = answer_default_branch(make_sources(*results, night(1, "fail", labels={"cluster": "eu"}), policy=policy)).rows
+    assert row.item.last_good.subject["commit"] == commit(2)
+
+
+def test_a_scenario_page_counts_each_run_of_another_branch_once():
+    """The results of a failing cluster are loaded separately, and include those of other branches."""
+    eu = {"cluster": "eu"}
+    sources = make_sources(night(0, "fail", labels=eu), night(1, "fail", branch="topic", labels=eu))
+    assert "2 in 2 runs" not in page_text(sources, "scenario/leader-killed.html")
+
+
+def test_a_retired_scenario_leaves_the_metrics():
+    """Its last failure would otherwise alert for ever."""
+    metrics = StatusFeeds(make_sources(night(0), night(5, scenario="weekly"), night(15, "fail", scenario="gone"))).metrics()
+    assert ('"weekly"' in metrics, '"gone"' in metrics) == (True, False)

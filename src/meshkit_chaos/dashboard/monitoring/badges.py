@@ -59,8 +59,9 @@ def _time_suffix(result: Latest) -> str:
     return f" in >{format_lower_bound(slowest.lo)}" if slowest.hi is None else f" in ≤{format_upper_bound(slowest.hi)}"
 
 
-def render_module_badge(module: str, worst: Row | None) -> str:
-    return render_badge(module, worst.word.lower(), worst.tone) if worst else render_badge(module, UNKNOWN, "not-run")
+def render_row_badge(label: str, row: Row | None) -> str:
+    """Render the gate's answer about a scenario, or about the worst scenario of a module."""
+    return render_badge(label, row.word.lower(), row.tone) if row else render_badge(label, UNKNOWN, "not-run")
 
 
 def render_release_badge(release: str, answer: Answer | None) -> str:

@@ -6,14 +6,21 @@ from collections import Counter
 from collections.abc import Iterator
 
 from meshkit_chaos import __version__
-from meshkit_chaos.dashboard.answers import Answer, Row, answer_default_branch, answer_releases
+from meshkit_chaos.dashboard.answers import RETIRED_AFTER, Answer, Row, answer_default_branch, answer_releases
 from meshkit_chaos.dashboard.builds import label_of
 from meshkit_chaos.dashboard.latest import Latest, load_latest_results
-from meshkit_chaos.dashboard.monitoring.badges import render_module_badge, render_release_badge, render_scenario_badge
+from meshkit_chaos.dashboard.monitoring.badges import render_release_badge, render_row_badge, render_scenario_badge
 from meshkit_chaos.dashboard.monitoring.metrics import MetricValues, render_exposition
 from meshkit_chaos.dashboard.sources import GRID_COLUMNS, RECENT_DELIVERIES, DataSources
 from meshkit_chaos.dashboard.urls import decode_name, encode_name, resolve_name
 from meshkit_chaos.scenario.owners import same_name
+
+
+def _is_retired(result: Latest, answer: Answer | None) -> bool:
+    """Otherwise a deleted scenario's last failure would alert for ever."""
+    if answer is None or result.at is None or result.at >= answer.build.at - RETIRED_AFTER.ns:
+        return False
+    return answer.row_of(result.scenario) is None
 
 
 class StatusFeeds:
@@ -33,7 +40,7 @@ class StatusFeeds:
             MetricValues(
                 version=__version__,
                 newest=invocations[0].at if invocations else None,
-                scenarios=self.latest_results(),
+                scenarios=tuple(result for result in self.latest_results() if not _is_retired(result, answer)),
                 environments=sources.environments(),
                 answer=answer,
                 release=self._release_of(answer),
@@ -57,7 +64,7 @@ class StatusFeeds:
                 return render_release_badge(release, self._releases().get(release))
             case "module":
                 module, rows = resolve_name(name, self._modules()), self._modules()
-                return render_module_badge(module, next((rows[key] for key in rows if same_name(key, module)), None))
+                return render_row_badge(module, next((rows[key] for key in rows if same_name(key, module)), None))
             case "scenario":
                 latest = {result.scenario: result for result in self.latest_results()}
                 scenario = decode_name(name) if decode_name(name) in latest else resolve_name(name, latest)
@@ -71,11 +78,14 @@ class StatusFeeds:
         for name, answer in self._releases().items():
             yield f"badge/release/{encode_name(name)}.svg", render_release_badge(name, answer)
         for name, row in self._modules().items():
-            yield f"badge/module/{encode_name(name)}.svg", render_module_badge(name, row)
+            yield f"badge/module/{encode_name(name)}.svg", render_row_badge(name, row)
         for result in self.latest_results():
             yield f"badge/scenario/{encode_name(result.scenario)}.svg", self._render_scenario_badge(result.scenario, result)
 
     def _render_scenario_badge(self, name: str, result: Latest | None) -> str:
+        answer = answer_default_branch(self._sources)
+        if answer and (row := answer.row_of(name)) and row.is_required and row.status != "pass":
+            return render_row_badge(name, row)
         return render_scenario_badge(result, name=name, now=self._sources.clock.wall_ns(), max_age=self._sources.max_age())
 
     def _release_of(self, answer: Answer | None) -> str:

@@ -13,7 +13,7 @@ from markupsafe import escape
 from msgspec import Struct, structs
 
 from meshkit_chaos.base.escaping import one_line, truncate
-from meshkit_chaos.base.formatting import format_count
+from meshkit_chaos.base.formatting import format_count, format_list
 from meshkit_chaos.dashboard import urls
 from meshkit_chaos.dashboard.nights import MAX_PAGE_BYTES, paginate_rows
 from meshkit_chaos.dashboard.notices import (
@@ -197,7 +197,7 @@ def _summarize_channel(name: str, deliveries: Sequence[Delivery]) -> ChannelSumm
 
 def _build_row(delivery: Delivery) -> DeliveryRow:
     """Build the table row for one delivery, with its texts sanitized and truncated."""
-    receipt = delivery.receipt
+    receipt, clusters = delivery.receipt, delivery.action.clusters
     is_held = delivery.state == "pending" and delivery.action.not_before > delivery.action.at
     return DeliveryRow(
         when=format_minute(delivery.action.at),
@@ -210,7 +210,7 @@ def _build_row(delivery: Delivery) -> DeliveryRow:
         href=web_link(delivery),
         ticket=one_line(ticket_name(delivery)),
         held_until=format_minute(delivery.action.not_before) if is_held else "",
-        reason=one_line(delivery.action.reason),
+        reason=one_line(f"{delivery.action.reason}; in {format_list(clusters)}" if clusters else delivery.action.reason),
         error=truncate(one_line(delivery.error), 300),
         attempts=delivery.attempts,
         key=one_line(delivery.action.key) if delivery.display_state in _NEEDS_ATTENTION else "",

@@ -71,6 +71,13 @@ document.addEventListener("keydown", (event) => {
   else if (search) location.href = `${search.href}#q`; // a browser focuses the field that the fragment names
 });
 
+// An export, or a tab that stays open, outlives its answer.
+const showExpired = () => {
+  for (const banner of document.querySelectorAll("[data-until]")) banner.hidden = Date.now() < Number(banner.dataset.until);
+};
+showExpired();
+setInterval(showExpired, 60_000);
+
 for (const button of document.querySelectorAll("[data-copy]")) {
   button.hidden = false;
   button.addEventListener("click", async () => {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Final, Literal
 
 from msgspec import structs
@@ -14,6 +14,7 @@ from meshkit_chaos.base.formatting import format_duration, format_list
 from meshkit_chaos.base.git import git_output
 from meshkit_chaos.environments.binaries.version_overrides import settings_of
 from meshkit_chaos.gate.decision.limits import (
+    find_lowered_limits,
     is_within,
     pair_objectives,
     with_lower_limits,
@@ -63,6 +64,8 @@ class Classified:
     why: str = ""
     hint: str = ""
     eased: tuple[str, ...] = ()
+    lowered: dict[str, int] = field(default_factory=dict)
+    """The required limits that the result misses although it met its own."""
 
     @property
     def is_failure(self) -> bool:
@@ -140,7 +143,8 @@ class Classifier:
         elif eased:
             why = f"it ran, but the scenario is less strict than {defined.where if defined else 'required'}: {'; '.join(eased)}"
         standing: Standing = "weaker" if why else "counts"
-        return Classified(result=result, standing=standing, place=place, defined=defined, why=why, eased=eased)
+        lowered = find_lowered_limits(stored, result)
+        return Classified(result=result, standing=standing, place=place, defined=defined, why=why, eased=eased, lowered=lowered)
 
     def is_no_longer_required(self, failure: Classified) -> bool:
         """Return whether another commit's failure is within today's limits, or had a fault that is no longer injected."""
@@ -304,4 +308,4 @@ class Classifier:
 
 
 def _with(found: Classified, standing: Standing, why: str, hint: str = "") -> Classified:
-    return Classified(result=found.result, standing=standing, place=found.place, defined=found.defined, why=why, hint=hint)
+    return replace(found, standing=standing, why=why, hint=hint, eased=())

@@ -13,6 +13,7 @@ from msgspec import structs
 from meshkit_chaos.base.formatting import format_count, format_list
 from meshkit_chaos.gate.decision.advice import advise
 from meshkit_chaos.gate.decision.cases import Case, Outcome, gather_cases
+from meshkit_chaos.gate.decision.limits import hold_to_limits
 from meshkit_chaos.gate.decision.notes import note_case, note_decision
 from meshkit_chaos.gate.decision.policy_checks import check_policy, check_selection, policy_item
 from meshkit_chaos.gate.decision.recent_failures import RecentFailures
@@ -37,7 +38,7 @@ from meshkit_chaos.gate.overrides.validation import check_override
 from meshkit_chaos.gate.policy.required import Place
 from meshkit_chaos.gate.policy.selection import in_required_class
 from meshkit_chaos.history.model import PastScenario
-from meshkit_chaos.history.timeline import find_streak, oldest_streak
+from meshkit_chaos.history.timeline import find_last_good, find_streak, oldest_streak
 
 _PHRASES: Final[dict[ItemCode, str]] = {
     "failed": "failed",
@@ -136,6 +137,7 @@ def _evaluate_case(case: Case, waivers: Waivers, file: Overrides, *, may_be_stal
         notes=tuple(dict.fromkeys((*outcome.notes, *note_case(case, outcome)))),
         simulated=is_simulated or (outcome.about is not None and outcome.about.result.simulated),
         evidence=outcome.about.result.invocation if outcome.about else "",
+        lower_limits=outcome.about.lowered if outcome.about else {},
         eased=outcome.about.eased if outcome.about and not is_passing else (),
     )
 
@@ -144,16 +146,18 @@ def _find_bounds(case: Case, outcome: Outcome) -> tuple[Sighting | None, Sightin
     """Return the first bad and the last good result among this build and the earlier ones."""
     about, sources = outcome.about, case.sources
     if about is None:
-        passes = (one for one in _load_line(case, Place(), None) if one.verdict == "pass" and sources.is_earlier(one))
-        return None, sighting_of(next(passes, None))
+        return None, sighting_of(find_last_good([one for one in _load_line(case, Place(), None) if sources.is_earlier(one)]))
     if about.result.verdict == "pass" or about.result.context.is_experiment:
         return None, None
     is_own_failure = outcome.verdict == "fail" and about.result.verdict == "fail"
     failures = (one for one in case.results if is_own_failure and one.is_failure and not one.result.context.is_experiment)
     in_clusters = {one.place.cluster: one for one in reversed(list(failures))} | {about.place.cluster: about}
-    streak = oldest_streak(
-        find_streak(one.result, _load_line(case, one.place, one.result), sources.is_ancestor) for one in in_clusters.values()
-    )
+    streaks = []
+    for bad in in_clusters.values():
+        # An earlier pass is good only if it meets the limits that this result misses.
+        line = [hold_to_limits(one, bad.lowered) for one in _load_line(case, bad.place, bad.result)]
+        streaks.append(find_streak(bad.result, line, sources.is_ancestor))
+    streak = oldest_streak(streaks)
     return sighting_of(streak.first_bad), sighting_of(streak.last_good)
 
 

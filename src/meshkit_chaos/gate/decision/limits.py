@@ -90,6 +90,20 @@ def with_tolerance(result: PastScenario, fail_at: int) -> PastScenario:
     return structs.replace(result, verdict="fail", flaky=False, sentence=sentence, objectives=result.objectives | missed)
 
 
+def hold_to_limits(result: PastScenario, limits: Mapping[str, int]) -> PastScenario:
+    """Return a result of any build as a failure if one of its runs is over these lower limits."""
+    lowered = with_lower_limits(result, limits)
+    return result if lowered == result else with_tolerance(lowered, 1)
+
+
+def find_lowered_limits(stored: PastScenario, judged: PastScenario) -> dict[str, int]:
+    """Return the limits, in ns by objective, that a result missed only when it was judged again."""
+    own = {(one.name, one.limit) for run in stored.runs for one in run.objectives}
+    return {
+        one.name: one.limit for run in judged.runs for one in run.objectives if one.limit and (one.name, one.limit) not in own
+    }
+
+
 def without_misleading_times(result: PastScenario, causes: Mapping[str, str]) -> PastScenario:
     """Drop the times of objectives that would have failed however fast they were, so that no limit or override excuses them.
 

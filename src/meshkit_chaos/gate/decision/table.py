@@ -108,7 +108,8 @@ def _explain_missing(case: Case, slot: Slot) -> Outcome:
     own = {one.result.invocation for one in case.results if one.standing != "carried"}
     if str(slot) or not (last := next((one for one in case.load_trail(slot.place) if one.invocation not in own), None)):
         where = f"it is defined in {slot.defined.file}, but " if slot.defined and slot.defined.commit and not str(slot) else ""
-        return Outcome(code="missing", rule=3, sentence=f"{where}the history has no result for this build")
+        what = "valid result" if any(one.standing == "set-aside" for one in uncounted) else "result"
+        return Outcome(code="missing", rule=3, sentence=f"{where}the history has no {what} for this build")
     labels = ", ".join(f"{key}={value}" for key, value in last.subject.items()) or "another build"
     return Outcome(
         code="other-subject", rule=3, sentence=f"the newest result is for {labels}, from {format_utc_minute(last.at)}"
@@ -262,6 +263,8 @@ def _describe_pass(case: Case, waivers: Waivers, recent: RecentFailures) -> Outc
     used = (*waivers.accepting.values(), *recent.overrides)
     if used:
         accepted = "; ".join(dict.fromkeys(f"{one.objective} {one.accept}, by {one.approver}" for one in used))
+        bad = [one for one in case.results if one.result in waivers.results and one.result.verdict != "pass"]
+        about = next((one for one in (*(one for one in bad if one.is_failure), *bad)), about)
         verdict = about.result.verdict if about else "fail"
         return Outcome(
             code="waived", sentence=f"accepted by override: {accepted}", verdict=verdict, about=about, overrides=used

@@ -8,6 +8,7 @@ from typing import Final
 
 from meshkit_chaos.gate.decision.recent_failures import night_of, start_of_night
 from meshkit_chaos.gate.evidence.sources import LOOKBACK
+from meshkit_chaos.gate.model import Decision
 from meshkit_chaos.gate.overrides.model import Override
 from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.gate.policy.nightly import CLOCK_TOLERANCE, next_overdue_time
@@ -25,6 +26,13 @@ def next_change(policy: Policy, overrides: Iterable[Override], times: Sequence[i
     due += [at for override in overrides for at in (override.created, override.expires) if at > now]
     due += [overdue] if policy.nightly and (overdue := next_overdue_time(policy.nightly, now=now)) else []
     return min(due)
+
+
+def find_expiry(policy: Policy, decision: Decision) -> int | None:
+    """Return when an open gate closes at the latest if nothing else happens. Under an override, no pass goes stale (rule 8)."""
+    fresh = {requirement.id: requirement.fresh.ns for requirement in policy.requirements}
+    passes = [item.at + fresh[item.requirement] for item in decision.items if item.at and item.mode == "blocking"]
+    return min([override.expires for override in decision.accepted] or passes, default=None) if decision.open else None
 
 
 def next_expiries(times: Sequence[int], ages: Iterable[int], *, now: int) -> list[int]:

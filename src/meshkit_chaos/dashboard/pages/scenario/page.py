@@ -45,7 +45,7 @@ def render_scenario_page(sources: DataSources, page_path: str, name: str, parame
         both = {result.invocation: result for result in (*results, *sources.results_on(context.branch, query))}
         results = newest_of_each(both.values(), None)
     on_branch = [result for result in results if branch_of(result) == context.branch]
-    hidden = [result for result in with_failing_cluster(sources.reader, on_branch) if result not in on_branch]
+    hidden = [result for result in with_failing_cluster(sources.reader, on_branch) if result not in results]
     view = build_scenario_page(newest_of_each((*results, *hidden), None), table=table, page_path=page_path, context=context)
     rows = [(answer, row) for answer in answer_branches(sources) if (row := answer.row_of(view.scenario))]
     older_href = link_to_older_results(table, page_size=SCENARIO_RESULTS, page_path=page_path)
