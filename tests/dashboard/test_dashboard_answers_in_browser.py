@@ -32,8 +32,11 @@ def visit(components):
         yield lambda path: " ".join(tab.go(path).locator("main").inner_text().split()), tab.page
 
 
+@contextmanager
 def showing(sources):
-    return visit(ServerComponents(sources=LiveSources(lambda: sources, tuple)))
+    with visit(ServerComponents(sources=LiveSources(lambda: sources, tuple))) as (read, page):
+        page.clock.set_fixed_time(sources.clock.wall_ns() / 1e9)
+        yield read, page
 
 
 def test_a_first_visit_shows_a_merged_or_revoked_override(tmp_path, monkeypatch):

@@ -55,7 +55,7 @@ def list_occasions(*results):
 
 def is_ready():
     site = f"results/{len(list(Path('results').iterdir()))}"
-    assert command("dashboard", "export", site, "--policy=chaos-gate.yaml").code == 0
+    assert command("dashboard", "export", site, "--policy=chaos-gate.yaml", "--policy-ref=origin/main").code == 0
     return "✓ open" in Path(site, "badge/release.svg").read_text()
 
 

@@ -99,7 +99,7 @@ def test_a_result_that_an_earlier_version_indexed_blocks_until_the_index_is_rebu
     commit = commit_files(POLICY + KNOWN, SLOW)
     run_and_decide(commit)
     with closing(sqlite3.connect(next(Path("chaos-history").glob("*.sqlite")))) as index:
-        index.execute("DROP TABLE run_details")
+        index.executescript("DELETE FROM run_details")
     checked = run_gate_check(subject=commit)
     assert (checked.code, "history rebuild" in checked.out) == (1, True)
     assert command("history", "rebuild").code == 0

@@ -75,19 +75,19 @@ def test_a_side_run_that_fails_is_no_regression(tmp_path, monkeypatch, late_run)
         (".x", (1, 0), "", "fail", True),
         ("x.", (1, 0), "", "pass", True),
         ("x", (0,), ".", "fail", False),
-        (".", (0,), "x", "pass", True),
-        ("x", (), ".", "pass", True),
+        (".", (0,), "x", "fail", True),
+        ("x", (), ".", "no result", True),
     ],
 )
 def test_a_badge_and_the_metrics_show_the_newest_commit(tmp_path, monkeypatch, history, order, uncommitted, status, has_passed):
-    """Uncommitted work counts only if nothing else has run."""
+    """The badge follows the gate, which counts a failure with uncommitted work, but no pass."""
     record(tmp_path, monkeypatch, history, order)
     if uncommitted:
         Path("mesh.yaml").write_text(MESH % SPEEDS[uncommitted])
         imported_run()
     export_pages()
     assert ("edited files" in Path("results/site/grid.html").read_text()) == bool(uncommitted)
-    assert re.findall("pass|fail", Path("results/site/badge/scenario/a.svg").read_text())[0] == status
+    assert re.findall("pass|fail|no result", Path("results/site/badge/scenario/a.svg").read_text())[0] == status
     assert ('last_pass_timestamp_seconds{scenario="a"}' in command("dashboard", "metrics", "-").out) == has_passed
 
 

@@ -73,7 +73,11 @@ document.addEventListener("keydown", (event) => {
 
 // An export, or a tab that stays open, outlives its answer.
 const showExpired = () => {
-  for (const banner of document.querySelectorAll("[data-until]")) banner.hidden = Date.now() < Number(banner.dataset.until);
+  for (const banner of document.querySelectorAll("[data-until]")) {
+    if (!banner.hidden || Date.now() < Number(banner.dataset.until)) continue;
+    banner.textContent = banner.dataset.text;
+    banner.hidden = false;
+  }
 };
 showExpired();
 setInterval(showExpired, 60_000);
