@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 from lab_runs import WAIT_TIMEOUT_S, Sandbox
 
-from meshkit_chaos.run.targets.per_run import MACHINE_VARIABLE
+from meshkit_chaos.environments.sampling.machine_load import MACHINE_VARIABLE
 from meshkit_chaos.verdict.validity.machine_load import MACHINE_RESOURCES_ID
 
 _BURNERS_PER_CPU = 4

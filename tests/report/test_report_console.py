@@ -173,7 +173,6 @@ def test_on_a_terminal_the_live_view_draws_phase_fault_and_indicators() -> None:
     with LiveView(echo=pytest.fail, console=console) as view:
         for entry in build.passing_run().record.entries:
             view.add_entry("leader-killed", entry)
-        view.tick(build.instant_at(30))
     drawn = screen.getvalue()
     assert "kill etcd-2 (leader)" in drawn
     assert "✗ leaders bad" in drawn

@@ -8,7 +8,8 @@ from virtual_runs import parse_test_environment
 
 from meshkit_chaos.base.clock import ManualClock
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
-from meshkit_chaos.run.targets.per_run import MACHINE_VARIABLE, build_machine_monitor
+from meshkit_chaos.environments.sampling.machine_load import MACHINE_VARIABLE
+from meshkit_chaos.run.targets.per_run import build_machine_monitor
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ from meshkit_chaos.bisect.probabilities import (
     sum_tallies,
     tally_run,
 )
-from meshkit_chaos.bisect.trials import CommitTrial, InjectionPoint, TrialPurpose
+from meshkit_chaos.bisect.trials import CommitTrial, InjectionPoint, ObjectiveResult, TrialPurpose
 from meshkit_chaos.plan.injection_offset import seeded_injection_offset
 from meshkit_chaos.run.builds.commit_range import OLDEST, CommitRange, CommitSet, iter_positions, to_commit_set
 from meshkit_chaos.slo import Duration
@@ -158,6 +158,30 @@ class CulpritSearch:
             return state
         # Run the bad build to find out whether the commit or the machine caused the missing verdict.
         return replace(state, next_run=state.next_run._replace(commit=self.history.bad))
+
+    def look_ahead(self, count: int) -> list[NextRun]:
+        """Return up to ``count`` runs to make side by side: the next one, and those that would follow each of its outcomes.
+
+        A run that may not be needed is not worth a build that takes longer than a run.
+        """
+        runs: list[NextRun] = []
+        level = [self]
+        while level and len(runs) < count:
+            wanted = {run: search for search in level if (run := search.state().next_run) is not None}
+            cheap = [run for run in wanted if not runs or run.commit in self.builds or self._build_cost < 1]
+            runs += cheap
+            outcomes = (True, False) if self.objective else (False,)
+            level = [wanted[run].assume(run, failed) for run in cheap for failed in outcomes] if len(runs) < count else []
+        return runs[:count]
+
+    def assume(self, run: NextRun, failed: bool) -> CulpritSearch:
+        """Return the search as it would be after a run with this outcome."""
+        results = {self.objective or "any": ObjectiveResult(failed=failed)}
+        commit, machine = self.history.commits[run.commit].id, self.settings.machine
+        guess = CommitTrial(id="", commit=commit, aim=run.aim, purpose=run.purpose, results=results, machine=machine)
+        return CulpritSearch(
+            self.history, self.settings, trials=[*self.trials, guess], builds=self.builds, build_cost=self._build_cost
+        )
 
     def _compute_state(self) -> SearchState:
         """Derive the bisect search's outcome, the suspected commits and the next run from the runs so far.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import signal
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -43,7 +42,7 @@ from meshkit_chaos.run.campaign import Campaign, Provenance, run_campaign
 from meshkit_chaos.run.request import BuildUnderTest, RunRequest, Selection, TargetOptions, Timing
 from meshkit_chaos.run.rollback.after_crash import RecoveryOptions, undo_run
 from meshkit_chaos.run.rollback.recover import find_runs_to_recover
-from meshkit_chaos.run.signals import latch_signals
+from meshkit_chaos.run.signals import interrupting, latch_signals
 from meshkit_chaos.run.targets.per_run import DeployedRunTarget, RunObservers, compute_environment_class, hide_secrets
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
@@ -55,8 +54,10 @@ from meshkit_chaos.scenario.input_files import (
     read_environment_sources,
 )
 from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile, ScenarioFilter
+from meshkit_chaos.scenario.project.settings import MAX_JOBS
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.invocation_log import InvocationEnded, read_invocation_log
+from meshkit_chaos.verdict.journal.files import Reader
 from meshkit_chaos.verdict.model import Verdict
 
 RECORDS: Final = "records"
@@ -155,11 +156,13 @@ class CommitRunner:
                 f"difference. To rule that out, run `compare` with `--release-of {old.short}`."
             )
 
-    def run(self, scenario: Scenario, commit: Commit, *, aim: InjectionPoint, purpose: TrialPurpose) -> CommitTrial:
+    def run(
+        self, scenario: Scenario, commit: Commit, *, aim: InjectionPoint, purpose: TrialPurpose, reader: Reader = lambda _: None
+    ) -> CommitTrial:
         """Run a scenario once against a commit's build, record the run as usual, and return its result.
 
         ``aim`` holds the seed and the injection time, and ``purpose`` is why the bisect search or comparison needs the run.
-        Raises CannotRun, EnvironmentDirty, and KeyboardInterrupt after a rollback.
+        ``reader`` gets the run's journal. Raises CannotRun, EnvironmentDirty, and KeyboardInterrupt after a rollback.
         """
         clock, environment = SystemClock(), self.builds.with_binaries_of(self.environment, commit)
         release = partial(with_release_of, failing=self.release_of or commit, commit=commit, builds=self.builds)
@@ -172,8 +175,9 @@ class CommitRunner:
             selection=Selection(patterns=(scenario.id,)),
             build=BuildUnderTest(labels={"commit": commit.id}),
         )
+        observers = RunObservers(make_reader=lambda: reader)
         with (
-            closing(DeployedRunTarget(environment, self.options.variables, RunObservers(), find_release=release)) as run_target,
+            closing(DeployedRunTarget(environment, self.options.variables, observers, find_release=release)) as run_target,
             latch_signals() as signals,
         ):
             run_target.authorize_commands([scenario], allow=self.options.allow_commands)
@@ -244,10 +248,10 @@ def open_commit_runner(
     are read from a worktree of that commit. Untracked files are read from the checkout.
     """
     with ExitStack() as stack:
-        for number in (signal.SIGTERM, signal.SIGHUP):
-            stack.callback(signal.signal, number, signal.signal(number, signal.default_int_handler))
+        stack.enter_context(interrupting())
         worktrees = stack.enter_context(open_worktrees(options.out, repository))
-        _recover_last_run(options.out)
+        for recent in sorted((options.out / RECORDS).glob("*"))[-MAX_JOBS:]:
+            _recover_run(recent)
         root = stack.enter_context(worktrees.checked_out(documents_of, purpose="documents"))
 
         def then(path: Path) -> Path:
@@ -299,15 +303,14 @@ def _with_secrets_from(folder: Path, environment: EnvironmentDescription) -> Env
     return structs.replace(environment, secrets=secrets)
 
 
-def _recover_last_run(out: Path) -> None:
-    """Make sure that the newest run in ``out`` is rolled back, before an interrupted bisect or comparison resumes.
+def _recover_run(out: Path) -> None:
+    """Make sure that the run in ``out`` is rolled back, before an interrupted bisect or comparison resumes.
 
     The function waits for the run's watchdog process, or rolls the run back itself if the watchdog is dead too. Raises
     EnvironmentDirty if the run cannot be rolled back.
     """
-    last = max((out / RECORDS).glob("*"), default=None)
     for _ in range(_RECOVERY_ATTEMPTS):
-        if last is None or not (runs := find_runs_to_recover(last)):
+        if not (runs := find_runs_to_recover(out)):
             return
         with suppress(BlockingIOError, EnvironmentBusy):
             recovery = asyncio.run(
@@ -317,4 +320,4 @@ def _recover_last_run(out: Path) -> None:
                 return
             break
         time.sleep(_RECOVERY_INTERVAL_S)
-    raise EnvironmentDirty(f"the run in {last} was killed and has not been rolled back", hint=f"meshkit-chaos recover {last}")
+    raise EnvironmentDirty(f"the run in {out} was killed and has not been rolled back", hint=f"meshkit-chaos recover {out}")

@@ -26,11 +26,13 @@ from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.plan.injection_offset import seeded_injection_offset
 from meshkit_chaos.run.builds.commit_range import Commit
 from meshkit_chaos.run.builds.repository import MAX_COMMITS
+from meshkit_chaos.run.jobs.pool import explain_one_at_a_time, needs_the_machine
 from meshkit_chaos.run.request import ZERO_DURATION
 from meshkit_chaos.run.targets.per_run import compute_environment_class
 from meshkit_chaos.scenario.input_files import load_scenarios_and_environment
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.project.release_tags import read_trees
+from meshkit_chaos.scenario.project.settings import Jobs
 from meshkit_chaos.scenario.selection import select_scenarios, selection_filter
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import encode_pretty
@@ -56,6 +58,7 @@ class BisectOptions:
     runs: int = DEFAULT_RUNS
     time_budget: Duration | None = None
     share: str | None = None
+    jobs: Jobs = 1
 
 
 def find_failed_night(
@@ -155,6 +158,7 @@ def run_bisect(options: CommitOptions, search: BisectOptions, failure: RecordedF
             log=log,
             share=search.share,
             limit=search.limit,
+            jobs=1 if explain_one_at_a_time(search.jobs, runner.environment) or needs_the_machine(scenario) else search.jobs,
         )
         untested, build_notes = ["The changes outside the builds were not checked."], []
         try:

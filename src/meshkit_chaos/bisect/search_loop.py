@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from statistics import fmean
 from typing import Final
@@ -16,7 +17,7 @@ from meshkit_chaos.base.errors import HistoryProblem, JournalDamaged
 from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.base.redaction.credentials import format_command
-from meshkit_chaos.bisect.algorithm import CulpritSearch, SearchSettings, SearchState
+from meshkit_chaos.bisect.algorithm import CulpritSearch, NextRun, SearchSettings, SearchState
 from meshkit_chaos.bisect.commit_runner import CommitRunner, describe_trial
 from meshkit_chaos.bisect.compare_statistics import MAX_PAIRS
 from meshkit_chaos.bisect.results import BisectResult
@@ -32,8 +33,11 @@ from meshkit_chaos.history.opening import open_remote_store
 from meshkit_chaos.history.stores.folder import FileStore, FolderStore, read_files, require_content
 from meshkit_chaos.run.builds.cache import CommitBuild
 from meshkit_chaos.run.builds.commit_range import OLDEST, CommitRange, iter_positions
+from meshkit_chaos.run.jobs.pool import JobPool
+from meshkit_chaos.run.signals import latch_signals
 from meshkit_chaos.run.targets.per_run import compute_environment_class
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.project.settings import Jobs
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import decode, encode
 
@@ -96,6 +100,8 @@ def _load_trials(store: FileStore, names: Iterable[str]) -> Iterator[tuple[str, 
 
 RESUME_HINT: Final = "Run the same command again to resume."
 _MAX_RUNS_WITHOUT_VERDICT: Final = 20
+_AUTO_RUNS: Final = 3
+"""A run, and the one that follows each of its outcomes. A further step would need four more."""
 _EXPECTED_FAILURES: Final = 12
 """The suggested ``compare`` command gets enough runs to expect this many failures."""
 
@@ -115,6 +121,7 @@ class Bisection:
     log: TrialStore
     share: str | None
     limit: Duration | None
+    jobs: Jobs = 1
 
     def run_search(self, *, runs: int, time_budget: Duration | None) -> str:
         """Build and run commits until the bisect search ends or its budget is used up.
@@ -124,6 +131,7 @@ class Bisection:
         clock = SystemClock()
         start_ns = clock.monotonic_ns()
         trials: list[CommitTrial] = []
+        last_round: list[CommitTrial] = []
         self._exchange_trials()
         while True:
             search = self._build_search()
@@ -143,15 +151,37 @@ class Bisection:
                 return (
                     f"{_MAX_RUNS_WITHOUT_VERDICT} runs in a row had no verdict. Fix the cause before you run the search again."
                 )
-            position, injection_point, purpose = state.next_run
-            commit = self.history.commits[position]
-            if problem := self.runner.builds.get_or_build(commit).problem:
-                logger.warning(f"  the build failed: {problem}")
-                continue
-            trials.append(trial := self.runner.run(self.scenario, commit, aim=injection_point, purpose=purpose))
+            # After a run without a verdict, the next one is alone, because the neighbours may have been the cause.
+            width = (_AUTO_RUNS if self.jobs == "auto" else self.jobs) if all(map(search.is_evidence, last_round)) else 1
+            planned = search.look_ahead(min(width, runs - len(trials))) if width > 1 else [state.next_run]
+            last_round = self._run_round([run for run in planned if self._build(run)], search, state)
+            trials += last_round
+
+    def _build(self, run: NextRun) -> bool:
+        if problem := self.runner.builds.get_or_build(self.history.commits[run.commit]).problem:
+            logger.warning(f"  the build failed: {problem}")
+        return not problem
+
+    def _run_round(self, planned: Sequence[NextRun], search: CulpritSearch, state: SearchState) -> list[CommitTrial]:
+        """Make some runs side by side, and store each result at once. Nothing is built meanwhile, which would disturb them."""
+        pool, trials = JobPool(self.jobs), list[CommitTrial]()
+
+        def make(run: NextRun) -> None:
+            commit = self.history.commits[run.commit]
+            with pool.take_turn(alone=False, give_up=signals.stop_reason) as turn:
+                if pool.stop_reason or signals.received:
+                    return
+                trial = self.runner.run(self.scenario, commit, aim=run.aim, purpose=run.purpose, reader=turn.follow)
+            trials.append(trial)
             self._save_and_share(trial)
             outcome = describe_trial(self._apply_limit(trial), search.objective)
             logger.info(f"run {len(self.log.trials)}, {_describe_progress(state, trial)}: {commit.short} {outcome}")
+
+        with latch_signals() as signals:
+            pool.run_all(partial(make, run) for run in planned)
+        if signals.received:
+            raise KeyboardInterrupt
+        return trials
 
     def result(self, *, branch: str, notes: Sequence[str], untested: Sequence[str], documents_changed: bool) -> BisectResult:
         """Build the result of the bisect search from the runs so far.

@@ -19,6 +19,7 @@ class Progress:
     ``faults``: the description of each active fault, by plan node. ``indicators``: the latest state of each indicator, by name.
     """
 
+    scenario: str = ""
     title: str = ""
     started_at: int | None = None
     now: int = 0
@@ -52,7 +53,8 @@ def _apply_event(progress: Progress, event: ev.AnyEvent | ev.Unknown) -> Progres
     """Return the progress with its phase, active faults, indicator states or outcome updated by an event."""
     match event:
         case ev.RunStarted(plan=plan):
-            return replace(progress, title=plan.scenario.title, roles=tuple(describe_targets(plan).items()), quiet=plan.quiet)
+            roles = tuple(describe_targets(plan).items())
+            return replace(progress, scenario=plan.scenario.id, title=plan.scenario.title, roles=roles, quiet=plan.quiet)
         case ev.PhaseEntered(phase=phase):
             return replace(progress, phase=phase)
         case ev.FaultIntended(node=node):

@@ -1,7 +1,7 @@
 """The live terminal view of running scenarios, with plain progress lines as a fallback.
 
-On a terminal, the view redraws one block per scenario. If the output is not a terminal, it writes
-the lines of ``ProgressFormatter`` instead. It has no thread or timer, and redraws only when it is called.
+On a terminal, the view redraws a block for a single run, or one line for each of several. If the output is not a terminal, it
+writes the lines of ``ProgressFormatter`` instead. It has no thread or timer, and redraws only when it is called.
 """
 
 from __future__ import annotations
@@ -48,36 +48,41 @@ class LiveView:
         if live is not None:
             live.stop()
 
-    def add_entry(self, scenario: str, entry: ev.Entry) -> None:
-        """Update a scenario's progress with a journal entry, and redraw the view or print a progress line."""
-        before = self._runs.get(scenario, Progress())
-        if isinstance(entry.event, ev.RunStarted):
-            before, self._lines[scenario] = Progress(), ProgressFormatter()
-        self._runs[scenario] = apply_entry(before, entry)
-        line = self._lines.setdefault(scenario, ProgressFormatter()).line(entry)
+    def add_entry(self, run: str, entry: ev.Entry, *, prefix: str = "") -> None:
+        """Update the progress of the run with this id, and redraw the view or print a progress line after ``prefix``."""
         if self._live is None:
-            if line is not None:
-                self._echo(line)
+            if (line := self._lines.setdefault(run, ProgressFormatter()).line(entry)) is not None:
+                self._echo(prefix + line)
             return
-        self._draw()
-
-    def tick(self, now: int) -> None:
-        """Advance the elapsed time of unfinished runs to ``now`` (monotonic ns), and redraw the view."""
-        self._runs = {name: run if run.outcome else advance_clock(run, now) for name, run in self._runs.items()}
-        self._draw()
-
-    def _draw(self) -> None:
-        """Redraw the progress of all runs, if the live display is active."""
-        if self._live is not None:
-            self._live.update(Group(*(render_run_status(name, run) for name, run in self._runs.items())), refresh=True)
+        # The runs share a monotonic clock, so each entry advances the time of all.
+        active = {key: advance_clock(other, entry.t) for key, other in self._runs.items() if not other.outcome}
+        self._runs = active | {run: apply_entry(self._runs.get(run, Progress()), entry)}
+        render = render_run_status if len(self._runs) == 1 else render_run_line
+        self._live.update(Group(*map(render, self._runs.values())), refresh=True)
 
 
-def render_run_status(scenario: str, run: Progress) -> Text:
-    """Render a run's live status: elapsed time, phase, active faults, indicators, and the latest event and alarm."""
+def _render_heading(run: Progress) -> Text:
     text = Text(no_wrap=True, overflow="ellipsis")
     text.append(f"{run.elapsed:7.1f}s  ", style="dim")
     text.append(f"{run.outcome or run.phase:<13} ", style="bold")
-    text.append(one_line(scenario))
+    text.append(one_line(run.scenario))
+    return text
+
+
+def render_run_line(run: Progress) -> Text:
+    """Render a run's live status in one line: its active faults, and the indicators that are not good."""
+    text = _render_heading(run)
+    for _, fault in run.faults:
+        text.append(f"   ⚡ {one_line(fault)}", style="magenta")
+    for name, state in run.indicators:
+        text.append(f"   {_SIGN[state]} {one_line(name)}" * (state != "good"), style=_STYLE[state])
+    text.append(f"   ! {truncate(run.alarm, 160)}" * bool(run.alarm), style="bold red")
+    return text
+
+
+def render_run_status(run: Progress) -> Text:
+    """Render a run's live status: elapsed time, phase, active faults, indicators, and the latest event and alarm."""
+    text = _render_heading(run)
     for _, fault in run.faults:
         text.append(f"\n{'':10}⚡ {one_line(fault)}", style="magenta")
     if run.indicators:

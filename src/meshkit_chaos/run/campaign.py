@@ -1,4 +1,4 @@
-"""Runs the selected scenarios in sequence, repeats and retries each as configured, and announces every run before it starts.
+"""Runs the selected scenarios, in sequence or side by side, and repeats and retries each as configured.
 
 Each run is announced in the invocation log before it starts. A signal, a dirty persistent environment or a lost record ends the
 campaign, and anything that was announced but has no result is then reported as missing. A dirty environment that was torn down
@@ -10,7 +10,8 @@ from __future__ import annotations
 import contextlib
 import itertools
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Final, Literal, Protocol
 
@@ -20,6 +21,7 @@ from meshkit_chaos import __version__
 from meshkit_chaos.base.clock import Clock, ulid
 from meshkit_chaos.base.errors import CannotRun, ChaosError, EnvironmentDirty, JournalUnwritable
 from meshkit_chaos.plan import Plan, make_plan, without_faults
+from meshkit_chaos.run.jobs.pool import JobPool, needs_the_machine
 from meshkit_chaos.run.request import RunRequest
 from meshkit_chaos.run.searches.worst_algorithm import WorstOffsetSearch
 from meshkit_chaos.run.targets.lease import HeldLease
@@ -142,6 +144,8 @@ class Campaign:
     listener: CampaignListener = field(default_factory=SilentListener)
     stop_reason: Callable[[], str] = str
     """Called before each run. Returns a reason to stop, or an empty string."""
+    pool: JobPool | None = None
+    """The jobs for running scenarios side by side."""
     once: bool = False
     """Whether each scenario runs once, whatever the verdict."""
     search: WorstOffsetSearch | None = None
@@ -155,18 +159,21 @@ def run_campaign(campaign: Campaign, clock: Clock) -> InvocationVerdict:
     """
     log = InvocationLog(campaign.out)
     started = _build_start_line(campaign, clock)
-    verdicts: list[Verdict] = []
-    reason = ""
+    pool = campaign.pool or JobPool()
+    verdicts: dict[str, list[Verdict]] = {scenario.id: [] for scenario in campaign.scenarios}
+
+    def run_scenario(scenario: Scenario) -> None:
+        reason = _run_scenario(campaign, pool, scenario, log, clock, verdicts[scenario.id])
+        pool.stop_reason = pool.stop_reason or reason
+
     try:
         log.append(started)
-        for scenario in campaign.scenarios:
-            reason = _run_scenario(campaign, scenario, log, clock, verdicts)
-            if reason:
-                break
-        log.append(InvocationEnded(reason=reason))
+        pool.run_all(partial(run_scenario, scenario) for scenario in campaign.scenarios)
+        log.append(InvocationEnded(reason=pool.stop_reason))
     finally:
         log.close()
-    return build_invocation_verdict(started.invocation, started.scenarios, verdicts, subject=campaign.request.build.labels)
+    runs = [verdict for own in verdicts.values() for verdict in own]
+    return build_invocation_verdict(started.invocation, started.scenarios, runs, subject=campaign.request.build.labels)
 
 
 def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
@@ -211,46 +218,47 @@ def _build_start_line(campaign: Campaign, clock: Clock) -> InvocationStarted:
     )
 
 
-def _run_scenario(campaign: Campaign, scenario: Scenario, log: InvocationLog, clock: Clock, verdicts: list[Verdict]) -> str:
+def _run_scenario(
+    campaign: Campaign, pool: JobPool, scenario: Scenario, log: InvocationLog, clock: Clock, verdicts: list[Verdict]
+) -> str:
     """Repeat one scenario until its verdict is decided, and append the verdict of each run to ``verdicts``.
 
     Returns the reason why the campaign must stop, or an empty string.
     """
-    scenario_verdicts: list[Verdict] = []
     start_ns = clock.monotonic_ns()
     target, timing = campaign.target, campaign.request.timing
     run_seed, is_retry = timing.seed, False
     for number in itertools.count(1):
-        if reason := campaign.stop_reason():
-            return reason
-        seed, moment = run_seed, timing.offset
-        if campaign.search is not None:
-            seed = timing.seed
-            moment = campaign.search.next_offset(scenario.spread, scenario_verdicts, elapsed_ns=clock.monotonic_ns() - start_ns)
-            if moment is None:
-                return ""
-        run = _announce_run(campaign, scenario, number, log, clock)
-        try:
-            plan = make_plan(scenario, target.description, target.capabilities, seed=seed, moment=moment)
-            campaign.listener.on_run_started(scenario, number, is_retry=is_retry)
-            execute_run(target, campaign.lease, plan, run)
-        except (CannotRun, EnvironmentDirty, JournalUnwritable) as error:
-            _record_rejection(campaign, scenario, log, run, error, verdicts)
-            return "" if isinstance(error, CannotRun) else error.message
-        record = read_record(run.folder)
-        verdict = judge(record)
-        write_verdict(run.folder, verdict)
-        log.append(
-            RunEnded(scenario=scenario.id, number=number, outcome=verdict.outcome, edited=campaign.provenance.find_edits())
-        )
-        campaign.listener.on_verdict(verdict)
-        verdicts.append(verdict)
-        scenario_verdicts.append(verdict)
-        if reason := _find_stop_reason(record, verdict) or _run_control(campaign, plan, run, clock):
-            return reason
+        # A retry runs alone, because the neighbours may be why the last run decided nothing.
+        with pool.take_turn(alone=is_retry or needs_the_machine(scenario), give_up=campaign.stop_reason) as turn:
+            if reason := pool.stop_reason or campaign.stop_reason():
+                return reason
+            seed, moment = run_seed, timing.offset
+            if campaign.search is not None:
+                seed = timing.seed
+                moment = campaign.search.next_offset(scenario.spread, verdicts, elapsed_ns=clock.monotonic_ns() - start_ns)
+                if moment is None:
+                    return ""
+            run = replace(_announce_run(campaign, scenario, number, log, clock), readers=(turn.follow,))
+            try:
+                plan = make_plan(scenario, target.description, target.capabilities, seed=seed, moment=moment)
+                campaign.listener.on_run_started(scenario, number, is_retry=is_retry)
+                execute_run(target, campaign.lease, plan, run)
+            except (CannotRun, EnvironmentDirty, JournalUnwritable) as error:
+                _record_rejection(campaign, scenario, log, run, error, verdicts)
+                return "" if isinstance(error, CannotRun) else error.message
+            record = read_record(run.folder)
+            verdict = judge(record)
+            write_verdict(run.folder, verdict)
+            edited = campaign.provenance.find_edits()
+            log.append(RunEnded(scenario=scenario.id, number=number, outcome=verdict.outcome, edited=edited))
+            campaign.listener.on_verdict(verdict)
+            verdicts.append(verdict)
+            if reason := _find_stop_reason(record, verdict) or pool.stop_reason or _run_control(campaign, plan, run, clock):
+                return reason
         if campaign.search is None:
             known = campaign.request.known_failures.get(scenario.id, ())
-            blocking = [without_objectives(earlier, known) for earlier in scenario_verdicts]
+            blocking = [without_objectives(earlier, known) for earlier in verdicts]
             following = choose_next_run(scenario.repeats, blocking, retries=_count_retries(campaign, scenario))
             if campaign.once or following == "stop":
                 return ""
@@ -284,7 +292,7 @@ def _run_control(campaign: Campaign, plan: Plan, run: ScheduledRun, clock: Clock
         return ""
     if reason := campaign.stop_reason():
         return reason
-    control = ScheduledRun(run=ulid(clock), folder=control_folder(run.folder), repeat=run.repeat, subject=run.subject)
+    control = replace(run, run=ulid(clock), folder=control_folder(run.folder))
     try:
         execute_run(campaign.target, campaign.lease, without_faults(plan), control)
     except (CannotRun, EnvironmentDirty, JournalUnwritable) as error:

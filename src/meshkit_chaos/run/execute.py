@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import logging
 import os
 import time
 from collections.abc import Iterator, Sequence
@@ -24,18 +25,22 @@ from meshkit_chaos.plan import fault_steps
 from meshkit_chaos.report.files import ReportedResults, report_results
 from meshkit_chaos.run.builds.given_commit import in_given_build
 from meshkit_chaos.run.campaign import Campaign, Provenance, run_campaign
+from meshkit_chaos.run.jobs.pool import JobPool, explain_one_at_a_time
 from meshkit_chaos.run.progress import live_progress
 from meshkit_chaos.run.request import RunRequest, Selection, Timing, portable_path
 from meshkit_chaos.run.rollback.recover import needs_recovery
 from meshkit_chaos.run.signals import latch_signals
+from meshkit_chaos.run.targets.lease import HeldLease
 from meshkit_chaos.run.targets.opening import hold_environment_lease, open_run_target, permit_scenarios
 from meshkit_chaos.run.targets.per_run import (
     RunTarget,
     compute_environment_class,
     hide_secrets,
 )
+from meshkit_chaos.run.targets.persistent import PersistentRunTarget
 from meshkit_chaos.run.targets.tested_commit import identify_tested_files
 from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile
+from meshkit_chaos.scenario.project.settings import Jobs
 from meshkit_chaos.scenario.selection import select_scenarios, selection_filter
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.invocation_log import DEFAULT_RESULTS, LOG
@@ -43,11 +48,12 @@ from meshkit_chaos.verdict.model import InvocationVerdict
 
 
 @contextmanager
-def run_scenarios(request: RunRequest) -> Iterator[ReportedResults]:
+def run_scenarios(request: RunRequest, pool: JobPool | None = None) -> Iterator[ReportedResults]:
     """Run the selected scenarios, write the reports, and yield the results.
 
-    Once the first run starts, a signal only aborts the current run and skips the rest. This lasts until the block ends, so the
-    caller can always print the results. Raises CannotRun if the selection is empty.
+    Once the first run starts, a signal only aborts the runs in progress and skips the rest. This lasts until the block ends, so
+    the caller can always print the results. ``pool`` has the jobs if other requests share them. Raises CannotRun if the
+    selection is empty.
     """
     with ExitStack() as until_reported:
         if request.build.retest is not None:
@@ -75,9 +81,22 @@ def run_scenarios(request: RunRequest) -> Iterator[ReportedResults]:
                     lease=lease,
                     listener=progress,
                     stop_reason=signals.stop_reason,
+                    pool=pool or _choose_pool(request.jobs, target, lease),
                 )
+                progress.is_side_by_side |= campaign.pool is not None and len(chosen) > 1
                 execute_campaign(campaign)
         yield report_results(campaign.out, secrets=target.redactor.declared)
+
+
+def _choose_pool(jobs: Jobs, target: RunTarget, lease: HeldLease | None) -> JobPool | None:
+    """Return the pool for running scenarios side by side, or None if they run one at a time."""
+    if jobs == 1:
+        return None
+    is_shared = lease is not None or isinstance(target, PersistentRunTarget)
+    reason = "the runs share one system" if is_shared else explain_one_at_a_time(jobs, target.description)
+    if reason:
+        logger.log(logging.DEBUG if jobs == "auto" else logging.INFO, f"the scenarios run one at a time, because {reason}")
+    return None if reason else JobPool(jobs)
 
 
 def _select(file: ScenarioFile, selection: Selection) -> tuple[Scenario, ...]:

@@ -16,6 +16,7 @@ from meshkit_chaos.environments.tested_files.checkout import Retest
 from meshkit_chaos.history.opening import DEFAULT_HISTORY
 from meshkit_chaos.plan.injection_offset import seed_of_night
 from meshkit_chaos.scenario.model import Scenario
+from meshkit_chaos.scenario.project.settings import Jobs
 from meshkit_chaos.slo import Duration
 
 # Split the selected scenarios among parallel CI jobs. ``I/N`` is the I-th of N shards.
@@ -159,6 +160,7 @@ class RunRequest:
     known_failures: KnownFailures = field(default_factory=dict)
     """The objectives that the gate's policy expects to fail, by scenario. They neither end nor cause retries."""
     out: Path | None = None
+    jobs: Jobs = 1
 
     def to_arguments(self) -> Iterator[str]:
         """Yield the arguments of ``meshkit-chaos run`` with which a user can repeat this request. A retest is left out."""
@@ -170,6 +172,7 @@ class RunRequest:
             *(("subject", f"{key}={value}") for key, value in self.build.labels.items()),
             *(("tag", tag) for tag in selection.tags),
             ("shard", selection.shard),
+            ("jobs", None if self.jobs == 1 else self.jobs),
             *((name, getattr(timing, name)) for name in ("seed", "repeat", "retries", "spread", "offset")),
         ]
         yield from (f"--{name}={value}" for name, value in values if value is not None)

@@ -12,15 +12,22 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 from types import FrameType
-from typing import Final
+from typing import Final, NamedTuple
 
 from meshkit_chaos.base.exit_status import note_stop_signal
 
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
+class RunInProgress(NamedTuple):
+    """How to signal a run's process, and how to tell the user that a further signal does not end the rollback."""
+
+    forward: Callable[[signal.Signals], None]
+    on_second_signal: Callable[[], None]
+
+
 class SignalLatch:
-    """A signal handler that remembers the first signal that arrives outside a run, instead of exiting.
+    """A signal handler that remembers the first signal instead of exiting, and passes every signal to the ``runs`` in progress.
 
     ``received`` is the name of that signal, or empty.
     """
@@ -28,17 +35,22 @@ class SignalLatch:
     def __init__(self) -> None:
         self.received = ""
         self.quiet = False
+        self.runs: list[RunInProgress] = []
 
     def stop_reason(self) -> str:
         """Return why no further run may start, or an empty string if no signal has arrived."""
         return f"{self.received} received" if self.received else ""
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
-        """Remember the first signal and, unless quiet, print that no new run will start."""
+        """Remember the first signal and pass it on. Without a run, print that no new one will start."""
         del frame
         note_stop_signal()
+        if self.received and self.runs:
+            self.runs[0].on_second_signal()
         self.received = self.received or signal.Signals(number).name
-        if self.quiet:
+        for run in self.runs:
+            run.forward(signal.Signals(number))
+        if self.quiet or self.runs:
             return
         text = f"{signal.Signals(number).name} received: no new run will start, and the results so far are being saved; "
         with contextlib.suppress(OSError):  # bypass the stream, because the signal may have interrupted a write to it
@@ -49,8 +61,11 @@ class SignalLatch:
 def latch_signals(*, quiet: bool = False) -> Iterator[SignalLatch]:
     """Remember SIGINT, SIGTERM and SIGHUP in the yielded ``SignalLatch`` during the block, instead of exiting.
 
-    Outside the main thread, handlers stay unchanged.
+    Inside another such block, its latch is yielded. Outside the main thread, handlers stay unchanged.
     """
+    if isinstance(outer := signal.getsignal(signal.SIGTERM), SignalLatch):
+        yield outer
+        return
     latch = SignalLatch()
     latch.quiet = quiet
     with _install_handler(latch):
@@ -81,15 +96,9 @@ def blocked() -> Iterator[Callable[[], None]]:
         unblock()
 
 
-def handled_by(callback: Callable[[signal.Signals], None]) -> contextlib.AbstractContextManager[None]:
-    """Return a context in which stop signals are passed to ``callback``."""
-
-    def handle(number: int, frame: FrameType | None) -> None:
-        del frame
-        note_stop_signal()
-        callback(signal.Signals(number))
-
-    return _install_handler(handle)
+def interrupting() -> contextlib.AbstractContextManager[None]:
+    """Return a context in which every stop signal raises KeyboardInterrupt, as Ctrl-C does, so that clean-ups still run."""
+    return _install_handler(signal.default_int_handler)
 
 
 @contextlib.contextmanager
@@ -124,7 +133,7 @@ def handled_in_loop(callback: Callable[[signal.Signals], None]) -> Iterator[None
 
 
 @contextlib.contextmanager
-def _install_handler(handler: Callable[[int, FrameType | None], None]) -> Iterator[None]:
+def _install_handler(handler: Callable[[int, FrameType | None], object]) -> Iterator[None]:
     """Install a handler for the stop signals during the block. Outside the main thread, do nothing."""
     if threading.current_thread() is not threading.main_thread():
         yield

@@ -64,7 +64,11 @@ def read_results(out: Path, *, what_if: ScenarioFile | None = None) -> Results:
         raise UsageError(
             f"{what_if.path} has none of the scenarios that were run in {out}", hint="use a file with the same scenario ids"
         )
-    announced = [line for line in lines if isinstance(line, RunAnnounced)]
+    # Runs that were side by side are listed in the order of the file, not in the one in which they started.
+    order = {scenario.id: position for position, scenario in enumerate(started.scenarios)}
+    announced = sorted(
+        (line for line in lines if isinstance(line, RunAnnounced)), key=lambda line: order.get(line.scenario, len(order))
+    )
     folders = tuple(out / line.folder for line in announced)
     records = tuple(_try_read_record(folder, out) for folder in folders)
     verdicts = [

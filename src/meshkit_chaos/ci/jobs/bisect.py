@@ -102,7 +102,7 @@ def _bisect(steps: Steps, job: JobContext, options: CommitOptions, history: str,
     if failure is None:
         logger.warning(describe_nothing_to_search(None, options.file, new=True))
         return 0
-    result = run_bisect(options, BisectOptions(time_budget=budget), failure)
+    result = run_bisect(options, BisectOptions(time_budget=budget, jobs=current_project().jobs), failure)
     steps.show(describe_search(result, options.out))
     return result.exit_code
 

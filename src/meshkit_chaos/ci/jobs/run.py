@@ -7,11 +7,12 @@ import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.base.clock import SystemClock
-from meshkit_chaos.base.errors import CannotRun, EnvironmentDirty, UsageError
+from meshkit_chaos.base.errors import CannotRun, ChaosError, EnvironmentDirty, UsageError
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.ci.jobs.context import JobContext, with_tested_commit
 from meshkit_chaos.ci.jobs.series import plan_series, read_series, select_series
@@ -28,6 +29,8 @@ from meshkit_chaos.ci.jobs.workspace import (
 from meshkit_chaos.gate.evidence.commits import pin_subject
 from meshkit_chaos.gate.retest import prepare_run
 from meshkit_chaos.run.execute import run_scenarios
+from meshkit_chaos.run.jobs.pool import JobPool, explain_one_at_a_time
+from meshkit_chaos.run.progress import live_progress
 from meshkit_chaos.run.request import (
     BuildUnderTest,
     Permissions,
@@ -38,9 +41,15 @@ from meshkit_chaos.run.request import (
     Timing,
     choose_seed,
 )
-from meshkit_chaos.scenario.input_files import load_scenarios_alone, named_environment_file, read_document
+from meshkit_chaos.run.signals import latch_signals
+from meshkit_chaos.scenario.input_files import (
+    load_environment_file,
+    load_scenarios_alone,
+    named_environment_file,
+    read_document,
+)
 from meshkit_chaos.scenario.project.lookup import current_project, default_environment, reading_project_at
-from meshkit_chaos.scenario.project.settings import Cluster, ProjectSettings
+from meshkit_chaos.scenario.project.settings import Cluster, Jobs, ProjectSettings
 from meshkit_chaos.scenario.selection import select_scenarios
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.invocation_log import LOG
@@ -73,6 +82,7 @@ class RunJobOptions:
     shard: Shard | None = None
     repeat: int | None = None
     retries: int | None = None
+    jobs: Jobs = 1
     seed: int | None = None
     night: int | None = None
     trigger: str | None = None
@@ -137,18 +147,45 @@ def run_scenario_files(
     selections = select_by_file(project, options)
     built: dict[str, Path | None] = {}
     finished: list[tuple[Target, RunRequest, Path]] = []
+
+    def run_request(target: Target, request: RunRequest, pool: JobPool | None = None) -> None:
+        if not ends_early(steps, str(request.target.file)):
+            finished.append((target, request, run_file(steps, job, target, request, pool=pool)[1]))
+
     for target in targets:
+        side_by_side = []
         for file, selection in selections.items():
             environment = target.environment_of(file)
             if options.native and environment not in built and not steps.stopped:
                 built[environment] = build_and_keep(steps, environment, taken=built.values())
             if ends_early(steps, file):
                 return
-            run = build_request(
-                job, target, options, file, selection, _choose_timing(job, project, options), built=built.get(environment)
-            )
-            finished.append((target, run, run_file(steps, job, target, run)[1]))
+            timing = _choose_timing(job, project, options)
+            request = build_request(job, target, options, file, selection, timing, built=built.get(environment))
+            if _shares_jobs(environment, options.jobs):
+                side_by_side.append(request)
+            else:
+                run_request(target, request)
+        if side_by_side:
+            pool = JobPool(options.jobs)
+            # The files overlap in time, so none of them may set up or remove what the whole process shares.
+            with secret_files(target.cluster), latch_signals() as signals, live_progress() as progress:
+                progress.is_side_by_side = True
+                pool.run_all(partial(run_request, target, request, pool) for request in side_by_side)
+            steps.stopped |= bool(signals.received)
     _run_series(steps, job, finished, options, deadline)
+
+
+def _shares_jobs(environment: str, jobs: Jobs) -> bool:
+    """Return whether the runs in an environment can be side by side with those of other scenario files."""
+    try:
+        return (
+            jobs != 1
+            and Path(environment).is_file()
+            and not explain_one_at_a_time(jobs, load_environment_file(Path(environment)))
+        )
+    except ChaosError:  # the file's own step reports it
+        return False
 
 
 def _run_series(
@@ -183,7 +220,14 @@ def ends_early(steps: Steps, file: str) -> bool:
 
 
 def run_file(
-    steps: Steps, job: JobContext, target: Target, request: RunRequest, *, build: str = "", policy_ref: str | None = None
+    steps: Steps,
+    job: JobContext,
+    target: Target,
+    request: RunRequest,
+    *,
+    build: str = "",
+    policy_ref: str | None = None,
+    pool: JobPool | None = None,
 ) -> tuple[int, Path]:
     """Run a request, roll back and publish. Return the exit code and the results directory.
 
@@ -193,7 +237,7 @@ def run_file(
     environment = target.environment_of(str(file)) if file.is_file() else target.environment  # with --build, it may be gone
 
     def work() -> int:
-        with reading_project_at(policy_ref), run_scenarios(_complete(request, build, policy_ref)) as reported:
+        with reading_project_at(policy_ref), run_scenarios(_complete(request, build, policy_ref), pool) as reported:
             steps.show(reported.table(colour=steps.console.colour, width=steps.console.width))
             return exit_code(reported.results.verdict)
 
@@ -265,6 +309,7 @@ def build_request(
         ),
         selection=selection,
         timing=timing,
+        jobs=options.jobs,
         build=BuildUnderTest(labels={key: value for key, value in labels.items() if value}, deployed=options.deployed),
     )
 

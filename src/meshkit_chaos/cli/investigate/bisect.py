@@ -33,6 +33,7 @@ from meshkit_chaos.cli.options import (
     ENVIRONMENT_FILE,
     FILE,
     FORMAT,
+    JOBS,
     OUT,
     SEED,
     SOURCE,
@@ -47,6 +48,7 @@ from meshkit_chaos.history.worktrees import with_history_folder
 from meshkit_chaos.run.request import choose_seed
 from meshkit_chaos.scenario.input_files import MODULES, read_document
 from meshkit_chaos.scenario.project.lookup import current_project
+from meshkit_chaos.scenario.project.settings import Jobs
 from meshkit_chaos.slo import Ratio
 from meshkit_chaos.slo.json_codec import to_plain_data
 
@@ -121,6 +123,7 @@ _NO_GOOD_HINT: Final = "pass one with --good, or run `meshkit-chaos history pull
     "git:URL#BRANCH.",
 )
 @OUT(default=Path("chaos-bisect"))
+@JOBS
 @VARS
 @CONTEXT
 @ALLOW
@@ -144,6 +147,7 @@ def bisect_command(
     branch: str | None,
     new: bool,
     share: str | None,
+    jobs: Jobs,
     out: Path,
     given: tuple[str, ...],
     allow: bool,
@@ -178,6 +182,7 @@ def bisect_command(
         runs=runs,
         time_budget=None if lasting is None else parse_nonnegative_duration(lasting, option="--for"),
         share=share,
+        jobs=jobs,
     )
     default_history = with_history_folder(current_project(), DEFAULT_HISTORY).folder / DEFAULT_HISTORY
     is_optional = history == str(default_history) or (good is not None and history == os.environ.get(HISTORY_VARIABLE))

@@ -27,7 +27,7 @@ from meshkit_chaos.ci.jobs.trusted import deepen_checkout, fetch_branches, read_
 from meshkit_chaos.ci.jobs.variables import changed_variables, unset_inputs
 from meshkit_chaos.ci.jobs.workspace import set_aside_earlier_results
 from meshkit_chaos.cli.group import CommandGroup
-from meshkit_chaos.cli.options import ALLOW, ALLOW_CORDON, ALLOW_UPGRADE, ALLOW_WRITES, CONTEXT, parse_duration_option
+from meshkit_chaos.cli.options import ALLOW, ALLOW_CORDON, ALLOW_UPGRADE, ALLOW_WRITES, CONTEXT, JOBS, parse_duration_option
 from meshkit_chaos.cli.release.ci_options import (
     BUILD,
     CLUSTER,
@@ -82,6 +82,7 @@ def ci_command(context: click.Context) -> None:
 @job_input("--retries", type=click.IntRange(0, MAX_REPEAT), help="Retry up to this many undecided runs, as `run` does.")
 @job_input("--seed", type=click.IntRange(0, MAX_SEED), help="The seed for all random choices.")
 @job_input("--night", type=click.IntRange(0, 10**12), help="The sequence number of the nightly run.  [default: detected]")
+@JOBS
 @TRIGGER
 @_NATIVE
 @job_input(

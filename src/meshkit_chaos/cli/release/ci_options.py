@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import signal
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -16,7 +15,7 @@ from meshkit_chaos.ci.jobs.steps import Console, Steps
 from meshkit_chaos.cli.app import run_guarded
 from meshkit_chaos.cli.escaping import print_ci_commands
 from meshkit_chaos.cli.options import FORMAT, format_json, print_or_discard, should_use_colour, terminal_width
-from meshkit_chaos.run.signals import handled_by
+from meshkit_chaos.run.signals import interrupting
 
 TRUSTED_BRANCH = click.option(
     "--trusted-branch",
@@ -60,11 +59,6 @@ DEPLOYED = job_input(
 )
 
 
-def _interrupt(number: signal.Signals) -> None:
-    """Treat every stop signal like Ctrl-C, so that a cancelled job removes its temporary checkout and secret files."""
-    raise KeyboardInterrupt(number.name)
-
-
 def job_command(job: Callable[..., Mapping[str, str] | None]) -> Callable[..., int]:
     """Turn a function that takes ``Steps`` and may return outputs into a command with ``--format`` and an exit code."""
 
@@ -81,7 +75,7 @@ def job_command(job: Callable[..., Mapping[str, str] | None]) -> Callable[..., i
                 width=terminal_width(),
             )
         )
-        with handled_by(_interrupt), contextlib.redirect_stdout(sys.stderr if form == "json" else sys.stdout):
+        with interrupting(), contextlib.redirect_stdout(sys.stderr if form == "json" else sys.stdout):
             outputs = job(steps, **parameters)
         if form == "json":
             done = [{"command": words, "exit_code": code} for words, code in steps.done]

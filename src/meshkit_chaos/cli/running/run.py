@@ -18,6 +18,7 @@ from meshkit_chaos.cli.options import (
     ENVIRONMENT,
     FILE,
     FORMAT,
+    JOBS,
     NIGHT,
     SEED,
     TAGS,
@@ -48,6 +49,7 @@ from meshkit_chaos.run.request import (
     choose_seed,
 )
 from meshkit_chaos.scenario.project.lookup import project_or_defaults
+from meshkit_chaos.scenario.project.settings import Jobs
 from meshkit_chaos.verdict.model import exit_code
 
 
@@ -74,6 +76,7 @@ def print_verdict(reported: ReportedResults, *, output_format: str) -> int:
 @NIGHT
 @VARS
 @CONTEXT
+@JOBS
 @click.option(
     "--repeat",
     type=click.IntRange(1, MAX_REPEAT),
@@ -157,6 +160,7 @@ def run_command(
     seed: int | None,
     night: int | None,
     given: tuple[str, ...],
+    jobs: Jobs,
     repeat: int | None,
     retries: int | None,
     spread: str | None,
@@ -215,7 +219,7 @@ def run_command(
         tags=tags,
     )
     tested = BuildUnderTest(labels=labels, deployed=deployed, retest=retest)
-    request = RunRequest(target=target, selection=chosen, timing=timing, build=tested, known_failures=known, out=out)
+    request = RunRequest(target=target, selection=chosen, timing=timing, build=tested, known_failures=known, out=out, jobs=jobs)
     with run_scenarios(request) as results:
         return print_verdict(results, output_format=form)
 

@@ -21,6 +21,7 @@ from meshkit_chaos.base.logs import logger
 from meshkit_chaos.cli.options import FORMAT, format_json
 from meshkit_chaos.cli.running.run import print_verdict
 from meshkit_chaos.environments.kinds.process.specs import lab_folder
+from meshkit_chaos.environments.sampling.machine_load import MACHINE_VARIABLE
 from meshkit_chaos.report.files import report_results
 from meshkit_chaos.run.campaign import Campaign
 from meshkit_chaos.run.execute import (
@@ -31,7 +32,7 @@ from meshkit_chaos.run.execute import (
 from meshkit_chaos.run.progress import ProgressReporter, live_progress
 from meshkit_chaos.run.request import BuildUnderTest, RunRequest, TargetOptions, Timing
 from meshkit_chaos.run.signals import latch_signals
-from meshkit_chaos.run.targets.per_run import MACHINE_VARIABLE, DeployedRunTarget, RunTarget, SimulatedRunTarget
+from meshkit_chaos.run.targets.per_run import DeployedRunTarget, RunTarget, SimulatedRunTarget
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription, SimulatedMesh
 from meshkit_chaos.scenario.environment_kinds.registry import is_virtual
 from meshkit_chaos.scenario.input_files import SCENARIOS, load_scenarios_and_environment

@@ -225,7 +225,7 @@ def _format_project_file(files: dict[str, str]) -> str:
     tests = [name for name in names if name.endswith(".test.yaml")]
     keys = {"scenarios": [name for name in names if name not in tests], "tests": tests, "policy": POLICY}
     keys = {key: value for key, value in keys.items() if value}
-    return set_keys(EMPTY_PROJECT, {**keys, "history": DEFAULT_REMOTE, "schedule": ProjectSettings().schedule})
+    return set_keys(EMPTY_PROJECT, {**keys, "history": DEFAULT_REMOTE, "schedule": ProjectSettings().schedule, "jobs": "auto"})
 
 
 def _read_bundled_file(folder: str, name: str) -> str:

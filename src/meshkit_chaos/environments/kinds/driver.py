@@ -272,6 +272,10 @@ class Driver:
         """Return whether members run on this machine, so that its load can explain their failures."""
         return self.local
 
+    def describe_shared_resource(self, description: EnvironmentDescription) -> str:
+        """Return what two deployments would share, which keeps them from running side by side, or "" if nothing."""
+        return f"deployments of the kind {description.kind} may share resources"
+
     def build_pid_finder(self, environment: Environment) -> Callable[[], list[int]] | None:
         """Return a function that lists the pids of the members on this machine, or None if they cannot be identified."""
         return None

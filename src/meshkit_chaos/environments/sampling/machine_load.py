@@ -31,6 +31,7 @@ from meshkit_chaos.verdict.journal.samples import (
     Round,
 )
 
+MACHINE_VARIABLE: Final = "MESHKIT_CHAOS_MACHINE"
 _INTERVAL: Final = Duration(10**9)
 _RESOURCES: Final = {"processor": "cpu", "memory": "memory", "disk": "io"}
 _BUSY_COLUMNS: Final = (0, 1, 2, 5, 6)

@@ -6,3 +6,4 @@ tests: [chaos-scenarios.test.yaml, chaos-scenarios-network.test.yaml]
 policy: chaos-gate.yaml
 history: git:origin#chaos-history
 schedule: 17 2 * * *
+jobs: auto

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import contextlib
 import gc
+import math
 import os
 import pickle
-import select
 import signal
 import sys
 import traceback
@@ -20,15 +20,15 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, NoReturn
 
+from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.environments.commands.processes import die_with_parent, memfd_create, pidfd_open, pidfd_send_signal
 from meshkit_chaos.run import signals
+from meshkit_chaos.run.jobs.tasks import wait_for_turn
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.files import JournalTail, Reader
 
-_READ_INTERVAL_S: Final = 0.25
-"""Only progress output waits for this. Reading more often costs as much CPU as scraping a member."""
-_WATCHDOG_EXIT_TIMEOUT_S: Final = 5.0
+_WATCHDOG_EXIT_TIMEOUT_NS: Final = 5 * 10**9
 
 
 def run_in_process(
@@ -44,35 +44,34 @@ def run_in_process(
     Signals are forwarded to the child. If the child is killed, return once the watchdog has tried to roll back the run.
     ``meanwhile`` is called in this process while the child runs.
     """
-    received: list[signal.Signals] = []
     follower = _JournalFollower(folder, readers)
-    with contextlib.closing(follower), os.fdopen(memfd_create("error"), "w+b") as error_file, signals.blocked() as unblock:
+    with (
+        contextlib.closing(follower),
+        os.fdopen(memfd_create("error"), "w+b") as error_file,
+        signals.latch_signals() as latch,
+        signals.blocked() as unblock,
+    ):
         if not (pid := _fork()):
             _work_and_exit(work, error_file.fileno(), unblock)
         runner = pidfd_open(pid)
 
         def forward(number: signal.Signals) -> None:
-            received.append(number)
-            if len(received) > 1:
-                on_second_signal()
             with contextlib.suppress(OSError):
                 pidfd_send_signal(runner, number)
 
+        latch.runs.append(in_progress := signals.RunInProgress(forward, on_second_signal))
         try:
-            with signals.handled_by(forward):
-                unblock()
-                meanwhile()
-                follower.follow_until_exit(runner)
-                if killed := os.WIFSIGNALED(os.waitpid(pid, 0)[1]):
-                    follower.follow_until_undone()
+            unblock()
+            meanwhile()
+            follower.follow_until_exit(runner)
+            if killed := os.WIFSIGNALED(os.waitpid(pid, 0)[1]):
+                follower.follow_until_undone()
         finally:
-            with contextlib.suppress(OSError):  # it must not outlive an error in this process
-                pidfd_send_signal(runner, signal.SIGKILL)
+            latch.runs.remove(in_progress)
+            forward(signal.SIGKILL)  # it must not outlive an error in this process
             os.close(runner)
         error_file.seek(0)
         error = error_file.read()
-    if received and follower.tail.record.first(ev.SignalReceived) is None:
-        signal.raise_signal(received[0])
     if killed and follower.tail.record.started is None:
         raise CannotRun("the runner process was killed before the run started")
     if error and not killed:
@@ -129,7 +128,7 @@ class _JournalFollower:
         self._taken_over = self._undone = False
 
     def follow_until_exit(self, pidfd: int) -> None:
-        while not self._poll(pidfd, _READ_INTERVAL_S):
+        while not self._poll(pidfd):
             pass
 
     def follow_until_undone(self) -> None:
@@ -137,16 +136,14 @@ class _JournalFollower:
 
         If that attempt fails, the watchdog retries alone.
         """
-        while self._watchdog is not None and not self._poll(self._watchdog, _READ_INTERVAL_S):
+        clock, deadline = SystemClock(), math.inf
+        while self._watchdog is not None and not self._poll(self._watchdog) and clock.monotonic_ns() < deadline:
             if self._undone or self.tail.finished:
-                self._poll(self._watchdog, _WATCHDOG_EXIT_TIMEOUT_S)
-                return
+                deadline = min(deadline, clock.monotonic_ns() + _WATCHDOG_EXIT_TIMEOUT_NS)
 
-    def _poll(self, pidfd: int, within_s: float) -> bool:
-        """Wait up to ``within_s`` for a process to exit, pass on new journal entries, and return whether it exited."""
-        poll = select.poll()
-        poll.register(pidfd, select.POLLIN)
-        exited = bool(poll.poll(within_s * 1000))
+    def _poll(self, pidfd: int) -> bool:
+        """Wait briefly for a process to exit, pass on new journal entries, and return whether it exited."""
+        exited = wait_for_turn(pidfd)
         for entry in self.tail.read():
             self._track_watchdog(entry.event)
             for reader in tuple(self._readers):

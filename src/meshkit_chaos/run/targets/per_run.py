@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Final, NotRequired, Protocol, TypedDict, Unpack
+from typing import NotRequired, Protocol, TypedDict, Unpack
 
 from msgspec import structs
 
@@ -40,7 +40,7 @@ from meshkit_chaos.environments.network.http_clients import require_usable_certi
 from meshkit_chaos.environments.protocol import Environment, asked_from
 from meshkit_chaos.environments.registry import remove_run_state, run_state_folder
 from meshkit_chaos.environments.sampling.coordinator import Sampler
-from meshkit_chaos.environments.sampling.machine_load import LocalMachine, MachineSource
+from meshkit_chaos.environments.sampling.machine_load import MACHINE_VARIABLE, LocalMachine, MachineSource
 from meshkit_chaos.environments.sampling.overlapping_pods import HasOverlappingPods
 from meshkit_chaos.environments.sampling.servers.annotations import Annotator
 from meshkit_chaos.environments.secrets.resolution import Secrets, build_redactor, learn_scenarios, save_credentials
@@ -72,6 +72,8 @@ class ScheduledRun:
     folder: Path
     repeat: int
     subject: dict[str, str]
+    readers: tuple[Reader, ...] = ()
+    """Readers of this run's journal, besides those of the ``RunObservers``."""
 
 
 class RunExecutor(Protocol):
@@ -107,9 +109,9 @@ class RunTarget(RunExecutor, Protocol):
 
 @dataclass(slots=True, kw_only=True)
 class RunObservers:
-    """The callbacks that follow a run: readers of its journal entries, and a handler for a second interrupt signal."""
+    """The callbacks that follow a run: a new reader for each journal, and a handler for a second interrupt signal."""
 
-    readers: tuple[Reader, ...] = ()
+    make_reader: Callable[[], Reader] = field(default=lambda: lambda _: None)
     on_second_signal: Callable[[], None] = field(default=lambda: None)
 
     def run_in_process(self, work: Callable[[], None], run: ScheduledRun) -> None:
@@ -117,8 +119,9 @@ class RunObservers:
 
         This is used for runs on real members.
         """
+        readers = (self.make_reader(), *run.readers)
         run_in_process(
-            work, run.folder, readers=self.readers, on_second_signal=self.on_second_signal, meanwhile=preload_report_template
+            work, run.folder, readers=readers, on_second_signal=self.on_second_signal, meanwhile=preload_report_template
         )
 
 
@@ -144,9 +147,6 @@ def compute_environment_class(description: EnvironmentDescription) -> str:
     """
     facts = f"{description.kind}/{len(description.members)}/{platform_name()}"
     return f"{description.class_name}-{hashlib.sha256(facts.encode()).hexdigest()[:8]}"
-
-
-MACHINE_VARIABLE: Final = "MESHKIT_CHAOS_MACHINE"
 
 
 def build_machine_monitor(environment: Environment, description: EnvironmentDescription) -> MachineSource | None:
@@ -382,7 +382,7 @@ class SimulatedRunTarget:
             environment_folder="environment",
             redactor=self.redactor,
         )
-        run_in_virtual_time(loop, run_and_close(replace(setup, readers=self._observers.readers), clock))
+        run_in_virtual_time(loop, run_and_close(replace(setup, readers=(self._observers.make_reader(),)), clock))
 
     def close(self) -> None:
         """Do nothing, because no resources are held between runs."""

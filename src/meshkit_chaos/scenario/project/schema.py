@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field
 
 from meshkit_chaos.scenario.json_schema import model_schema
 from meshkit_chaos.scenario.project.clusters import MAX_CLUSTERS, ClusterText
-from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, MAX_SHARDS, ProjectSettings
+from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, MAX_JOBS, MAX_SHARDS, ProjectSettings
 from meshkit_chaos.scenario.reference import render_schema_tables
 from meshkit_chaos.scenario.yaml.bindings import as_list_field
 from meshkit_chaos.scenario.yaml.field_types import DurationOrZero, Line, PositiveDuration, Version, optional_key, required_key
@@ -103,6 +103,12 @@ class ProjectText(StrictModel):
     )
     shards: Annotated[int, Field(ge=1, le=MAX_SHARDS)] | None = optional_key(
         "The number of parallel CI jobs that share the scenarios of each environment.", ProjectSettings.shards
+    )
+    jobs: Annotated[int, Field(ge=1, le=MAX_JOBS)] | Literal["auto"] | None = optional_key(
+        "How many scenarios run side by side on one machine, or `auto` for as many as it has room for. It is the default of "
+        "--jobs.",
+        ProjectSettings.jobs,
+        examples=["auto"],
     )
     spread: DurationOrZero | None = optional_key(
         "In CI, delay the first fault by up to this duration, unless the scenario has its own `spread` above zero.",

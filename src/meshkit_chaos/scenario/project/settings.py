@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 from msgspec import Struct
 
@@ -15,6 +15,9 @@ from meshkit_chaos.slo import Duration
 PROJECT_FILE: Final = "chaos-project.yaml"
 DEFAULT_REMOTE: Final = "git:origin#chaos-history"
 MAX_SHARDS: Final = 64
+MAX_JOBS: Final = 64
+Jobs = int | Literal["auto"]
+"""How many runs may be in progress at once."""
 _PATH: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.-]*(?:/[A-Za-z0-9_][A-Za-z0-9_.-]*)*")
 _RUNNER: Final = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_. -]*")
 
@@ -61,6 +64,7 @@ class ProjectSettings(Struct, frozen=True, kw_only=True):
     schedule: str = "17 2 * * *"
     tags: tuple[str, ...] = ()
     shards: int = 1
+    jobs: Jobs = 1
     spread: Duration = Duration.parse("10s")
     control: bool = False
     simulated: str = ""

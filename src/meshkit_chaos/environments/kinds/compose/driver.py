@@ -226,6 +226,10 @@ class ComposeDriver(Driver):
             self._kernels[engine.name, image] = await find_missing_kernel_features(engine, image)
         return self._kernels[engine.name, image]
 
+    def describe_shared_resource(self, description: EnvironmentDescription) -> str:
+        settings = compose_settings_of(description)
+        return "`compose.host_ports` or `compose.shared` is set" if settings.host_ports or settings.shared else ""
+
     def describe_ci_requirements(self, description: EnvironmentDescription) -> Iterator[str]:
         """Yield a CI setup warning if the environment uses an existing Compose project, which a hosted runner lacks."""
         if project := compose_settings_of(description).project:

@@ -93,6 +93,10 @@ class ProcessDriver(Driver):
         """
         return description.network is not None or (description.certificates is not None and description.tls is None)
 
+    def describe_shared_resource(self, description: EnvironmentDescription) -> str:
+        has_own_ports = description.network or any(member.ports for member in description.members)
+        return "" if has_own_ports else "the members have no `ports`, so they may listen on fixed ones"
+
     def build_pid_finder(self, environment: Environment) -> Callable[[], list[int]]:
         return lambda: [process.pid for process in find_marked(environment.marker)]
 

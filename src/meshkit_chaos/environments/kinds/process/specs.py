@@ -5,14 +5,16 @@ Nothing is started.
 
 from __future__ import annotations
 
+import atexit
 import importlib.util
 import os
 import random
 import re
 import shutil
 import socket
+import sys
 from collections.abc import Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
@@ -54,21 +56,26 @@ _SBIN_PATH: Final = "/usr/local/sbin:/usr/sbin:/sbin"
 """Where distributions install servers, which ordinary users may start but do not have on their PATH."""
 
 
+_reservations: Final = ExitStack()
+"""The reservations of the ports that this process chose last. A runner deploys once, so it holds them until it exits."""
+atexit.register(_reservations.close)
+
+
 def free_ports(count: int) -> list[int]:
-    """Return loopback ports that are free now, chosen at random so that concurrent deployments do not collide."""
+    """Choose free loopback ports, and reserve them against other runs, which would take them while a member is down."""
     rng = random.SystemRandom()
     found: list[int] = []
-    with ExitStack() as held:
-        for _ in range(2000):
-            if len(found) == count:
-                return found
-            candidate = rng.choice(_PORTS)
-            probe = held.enter_context(socket.socket())
-            try:
-                probe.bind((HOST, candidate))
-            except OSError:
-                continue
-            found.append(candidate)
+    _reservations.close()
+    for _ in range(2000):
+        if len(found) == count:
+            return found
+        candidate = rng.choice(_PORTS)
+        with suppress(OSError), socket.socket() as probe:
+            probe.bind((HOST, candidate))
+            if sys.platform == "linux":  # an abstract socket is a lock that all users share, and that dies with its process
+                _reservations.enter_context(socket.socket(socket.AF_UNIX)).bind(f"\0meshkit-chaos-port-{candidate}")
+            found += [candidate] * (candidate not in found)
+    _reservations.close()
     raise EnvironmentProblem(f"cannot find {count} free ports between {_PORTS.start} and {_PORTS.stop} on {HOST}")
 
 

@@ -1,0 +1,1 @@
+"""Runs scenarios side by side, for ``--jobs``. Start with ``pool``."""
