@@ -91,6 +91,7 @@ def run_search(
     broken: Collection[int] = (),
     runs: int = 1000,
     after: CulpritSearch | None = None,
+    jobs: int = 1,
 ) -> tuple[CulpritSearch, SearchState]:
     """Search to the end, or for at most ``runs`` runs. ``broken`` commits do not build, and ``after`` is a search to resume."""
     trials = list(after.trials) if after else []
@@ -100,8 +101,9 @@ def run_search(
         state = search.state()
         if state.next_run is None or len(trials) >= runs:
             return search, state
-        commit, aim, purpose = state.next_run
-        if builds.setdefault(commit, None if commit in broken else str(commit)) is not None:
+        for commit, aim, purpose in search.look_ahead(jobs):
+            if builds.setdefault(commit, None if commit in broken else str(commit)) is None:
+                continue
             result = mesh(commit, aim)
             trials.append(
                 CommitTrial(

@@ -205,3 +205,21 @@ def test_another_limit_turns_a_slow_pass_into_a_failure() -> None:
         for seconds in (1.5, 2.05, 2.5)
     ]
     assert failed == [False, False, True]
+
+
+@pytest.mark.parametrize("culprit", [1, 9, 17, 29])
+@pytest.mark.parametrize("jobs", [3, 8])
+def test_runs_side_by_side_find_the_same_commit(culprit: int, jobs: int) -> None:
+    """The runs that look ahead are evidence like any other."""
+    _, state = run_search(make_commit_range(30), simulate_failure_from(culprit), jobs=jobs)
+    assert get_outcome_and_suspects(state) == ("found", [culprit])
+
+
+@pytest.mark.parametrize("build_cost", [0.5, 2])
+def test_a_search_looks_ahead_to_other_commits_only_if_builds_are_cheap(build_cost: float) -> None:
+    """The run that is needed anyway comes first."""
+    begun, _ = run_search(make_commit_range(60), simulate_failure_from(41), runs=1)
+    search = CulpritSearch(begun.history, begun.settings, trials=begun.trials, builds=begun.builds, build_cost=build_cost)
+    first, *others = search.look_ahead(3)
+    assert first == search.state().next_run
+    assert any(run.commit not in {first.commit, *begun.builds} for run in others) == (build_cost < 1)

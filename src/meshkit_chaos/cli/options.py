@@ -23,7 +23,13 @@ from meshkit_chaos.cli.escaping import escape_ci_commands_in_json
 from meshkit_chaos.history.worktrees import with_history_folder
 from meshkit_chaos.scenario.input_files import named_environment_file, read_document
 from meshkit_chaos.scenario.project.lookup import current_project, default_environment, project_or_defaults, reading_project_at
-from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, MAX_JOBS, PROJECT_FILE, Jobs, ProjectSettings, is_remote
+from meshkit_chaos.scenario.project.settings import (
+    DEFAULT_REMOTE,
+    PROJECT_FILE,
+    ProjectSettings,
+    is_remote,
+    parse_jobs,
+)
 from meshkit_chaos.slo.quantities import Duration
 
 Callback = Callable[[click.Context, click.Parameter, Any], Any]
@@ -108,15 +114,6 @@ def is_given(context: click.Context, name: str) -> bool:
     """Return whether the command line or an environment variable sets a parameter."""
     sources = click.core.ParameterSource
     return context.get_parameter_source(name) in (sources.COMMANDLINE, sources.ENVIRONMENT)
-
-
-def parse_jobs(value: str | int) -> Jobs:
-    """Parse the value of ``--jobs``."""
-    if value == "auto":
-        return "auto"
-    if not (str(value).isdecimal() and 1 <= int(value) <= MAX_JOBS):
-        raise ValueError(f"{value!r} is neither `auto` nor a number from 1 to {MAX_JOBS}")
-    return int(value)
 
 
 SCENARIO_FILE = from_project(lambda project: project.scenario_file)

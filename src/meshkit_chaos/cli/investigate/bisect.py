@@ -161,13 +161,9 @@ def bisect_command(
 
     Exits with code 0 if the commit was found or there is nothing to search, and with code 2 if the search has no answer.
     """
+    variables = parse_key_values(given, option="--var")
     options = CommitOptions(
-        file=file,
-        environment=environment,
-        source=source,
-        variables=parse_key_values(given, option="--var"),
-        out=out,
-        allow_commands=allow,
+        file=file, environment=environment, source=source, variables=variables, out=out, allow_commands=allow
     )
     bisect_options = BisectOptions(
         name=name,

@@ -2,17 +2,32 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final
 
 from pydantic import Field
 
 from meshkit_chaos.scenario.json_schema import model_schema
 from meshkit_chaos.scenario.project.clusters import MAX_CLUSTERS, ClusterText
-from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, MAX_JOBS, MAX_SHARDS, ProjectSettings
+from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, MAX_JOBS, MAX_SHARDS, Jobs, ProjectSettings, parse_jobs
 from meshkit_chaos.scenario.reference import render_schema_tables
 from meshkit_chaos.scenario.yaml.bindings import as_list_field
-from meshkit_chaos.scenario.yaml.field_types import DurationOrZero, Line, PositiveDuration, Version, optional_key, required_key
+from meshkit_chaos.scenario.yaml.field_types import (
+    DurationOrZero,
+    Line,
+    PositiveDuration,
+    Version,
+    json_schema_type,
+    optional_key,
+    required_key,
+    validate_with,
+)
 from meshkit_chaos.scenario.yaml.strict_model import StrictModel
+
+JobsText = Annotated[
+    Jobs,
+    validate_with(parse_jobs),
+    json_schema_type("number or auto", anyOf=[{"type": "integer", "minimum": 1, "maximum": MAX_JOBS}, {"const": "auto"}]),
+]
 
 
 class ReleaseJobText(StrictModel):
@@ -104,7 +119,7 @@ class ProjectText(StrictModel):
     shards: Annotated[int, Field(ge=1, le=MAX_SHARDS)] | None = optional_key(
         "The number of parallel CI jobs that share the scenarios of each environment.", ProjectSettings.shards
     )
-    jobs: Annotated[int, Field(ge=1, le=MAX_JOBS)] | Literal["auto"] | None = optional_key(
+    jobs: JobsText | None = optional_key(
         "How many scenarios run side by side on one machine, or `auto` for as many as it has room for. It is the default of "
         "--jobs.",
         ProjectSettings.jobs,

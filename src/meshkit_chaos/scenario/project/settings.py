@@ -121,6 +121,15 @@ class ProjectSettings(Struct, frozen=True, kw_only=True):
         return location if ":" in location or not location else str(self.folder / location)
 
 
+def parse_jobs(value: object) -> Jobs:
+    """Parse ``--jobs``, or the key ``jobs``. Raises ValueError."""
+    if value == "auto":
+        return "auto"
+    if not (str(value).isdecimal() and 1 <= int(str(value)) <= MAX_JOBS):
+        raise ValueError(f"expected `auto` or a number from 1 to {MAX_JOBS}, got {value!r}")
+    return int(str(value))
+
+
 def is_remote(location: str) -> bool:
     """Return whether a history location is used through ``history push`` and ``pull``, and not directly."""
     return location.startswith(("git:", "s3://"))

@@ -87,6 +87,18 @@ def _validation_error(kind: str, message: str, hint: str = "") -> PydanticCustom
     return PydanticCustomError(kind, "{said}", {"said": message, "hint": hint})
 
 
+def validate_with(parse: Callable[[Any], object]) -> PlainValidator:
+    """Return a validator that reports the message of a parser's ValueError."""
+
+    def validate(value: Any) -> object:
+        try:
+            return parse(value)
+        except ValueError as error:
+            raise _validation_error("value", str(error)) from None
+
+    return PlainValidator(validate)
+
+
 def _quantity_validator(
     parse: Callable[[str], Parsed], expected: str, example: Callable[[int | float], str]
 ) -> Callable[[Any], Parsed]:
