@@ -3,7 +3,9 @@
 FOLDER has register histories (``*.jsonl``), and their known answers in ``linearizable.json``.
 """
 
+import itertools
 import json
+import random
 import resource
 import subprocess
 import sys
@@ -28,6 +30,37 @@ def measure_known_histories(folder):
         print(f"{right} of {len(known)} right in {time.process_time() - began:.2f} s of CPU, witnesses: {witness}")
 
 
+def make_register_history(operations, values, *, is_stale):
+    """Yield the lines of five clients' history. With ``is_stale``, a read after nine tenths returns an overwritten value."""
+    chance, current = random.Random(1), None
+    for start in range(0, operations, 5):
+        batch = [(process, chance.choice(["read", "write"]), (start + process) % values) for process in range(5)]
+        events = [(process, "invoke", f, value if f == "write" else None) for process, f, value in batch]
+        for process, f, value in chance.sample(batch, 5):
+            current = value if f == "write" else current
+            events.append((process, "ok", f, current))
+        if start == operations // 2:
+            old = current
+        if start == operations // 10 * 9:
+            current = -1
+            events += [(0, "invoke", "write", -1), (0, "ok", "write", -1), (0, "invoke", "read", None)]
+            events.append((0, "ok", "read", old if is_stale else -1))
+        yield from (json.dumps(dict(zip(("process", "type", "f", "value"), event, strict=True))).encode() for event in events)
+
+
+def measure_proofs():
+    """Compare the check of a history that has one stale read, with its proof, to that of the same history without it."""
+    for operations, values in itertools.product((20_000, 200_000), (5, 10**9)):
+        seconds = {}
+        for is_stale in (False, True):
+            history = read_history(list(make_register_history(operations, values, is_stale=is_stale)), "register", name="h")
+            began = time.process_time()
+            verdict = check_history(history, "register", witness=True).verdict
+            seconds[verdict] = time.process_time() - began
+        ratio, size = seconds["fail"] / seconds["pass"], f"{operations:,} operations, {min(values, operations):,} values"
+        print(f"{size}: {seconds['pass']:.2f} s, {ratio:.1f} times with the anomaly")
+
+
 def measure_large_set():
     """Run the command on a set history in which one write in a thousand is lost."""
     with tempfile.NamedTemporaryFile("w") as file:
@@ -47,4 +80,5 @@ def measure_large_set():
 if __name__ == "__main__":
     if sys.argv[1:]:
         measure_known_histories(Path(sys.argv[1]))
+    measure_proofs()
     measure_large_set()

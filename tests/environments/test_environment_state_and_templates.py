@@ -321,7 +321,7 @@ def test_long_log_is_truncated_to_its_tail(tmp_path: Path) -> None:
 def test_another_process_cannot_choose_a_reserved_port() -> None:
     """A killed member's port is free, but it still belongs to its run."""
     (port,) = free_ports(1)
-    program = f"from {free_ports.__module__.rpartition('.')[0]} import specs; specs._PORTS = range({port}, {port + 1}); specs.free_ports(1)"
+    program = f"import {free_ports.__module__} as specs; specs._PORTS = range({port}, {port + 1}); specs.free_ports(1)"
     assert (
         "cannot find 1 free ports"
         in subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False).stderr

@@ -24,7 +24,7 @@ from meshkit_chaos.run.request import (
 from meshkit_chaos.run.rollback.credentials import restore_scenario, restore_variables
 from meshkit_chaos.run.searches.reductions import with_single_objective
 from meshkit_chaos.run.searches.shrink_algorithm import ShrinkConfig, ShrinkOutcome, Stopped, shrink
-from meshkit_chaos.run.searches.shrink_attempts import ShrinkAttempts, ShrinkStarted
+from meshkit_chaos.run.searches.shrink_attempts import ShrinkAttempts, ShrinkStarted, kinds_of_failure
 from meshkit_chaos.run.targets.opening import hold_environment_lease, open_run_target, permit_scenarios
 from meshkit_chaos.run.targets.per_run import RunObservers, RunTarget, compute_environment_class, hide_secrets
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
@@ -50,6 +50,7 @@ class FailedRun:
     started: ev.RunStarted
     scenario: Scenario
     objective: str
+    kinds: frozenset[str]
 
     @property
     def seed(self) -> int:
@@ -110,7 +111,13 @@ def shrink_run(
             listener=_QuietListener(),
         )
         attempts = ShrinkAttempts(
-            template, started, clock=SystemClock(), max_runs=options.max_runs, budget=options.budget, resume=options.resume
+            template,
+            started,
+            kinds=failed.kinds,
+            clock=SystemClock(),
+            max_runs=options.max_runs,
+            budget=options.budget,
+            resume=options.resume,
         )
         with closing(attempts):
             config = ShrinkConfig(
@@ -143,7 +150,10 @@ def read_failed_run(run_dir: Path, objective: str | None) -> FailedRun:
     if objective is not None and objective not in missed:
         raise UsageError(f"the run did not miss the objective {objective!r}", hint=f"it missed: {', '.join(missed)}")
     scenario = restore_scenario(record.started.plan.scenario, run_dir)
-    return FailedRun(folder=run_dir, started=record.started, scenario=scenario, objective=objective or missed[0])
+    chosen = objective or missed[0]
+    return FailedRun(
+        folder=run_dir, started=record.started, scenario=scenario, objective=chosen, kinds=kinds_of_failure(verdict, chosen)
+    )
 
 
 def _list_missed_objectives(verdict: Verdict) -> list[str]:

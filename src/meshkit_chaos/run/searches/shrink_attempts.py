@@ -1,8 +1,8 @@
 """Execute and log the runs that `shrink` needs to minimise a failing scenario.
 
 Each run is a separate invocation below one directory, and a log records its purpose. A run counts as failed only if the chosen
-objective failed. A run without a verdict is repeated, to keep failure rates unbiased. Runs are recorded as usual, and can be
-evaluated, reported and recovered. A resumed search replays the earlier outcomes in order, without repeating their runs.
+objective failed in the original way. A run without a verdict is repeated, to keep failure rates unbiased. Runs are recorded as
+usual, and can be evaluated, reported and recovered. A resumed search replays the earlier outcomes in order, without their runs.
 """
 
 from __future__ import annotations
@@ -25,7 +25,9 @@ from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import convert, encode
 from meshkit_chaos.verdict.invocation_log import InvocationEnded, JsonLinesWriter, read_invocation_log
+from meshkit_chaos.verdict.model import Verdict
 from meshkit_chaos.verdict.repeats.scenario import objective_verdicts
+from meshkit_chaos.verdict.validity.failed_starts import FAILED_START_PREFIX
 
 LOG: Final = "shrink.jsonl"
 TRIES: Final = "tries"
@@ -65,6 +67,18 @@ class AttemptEnded(Struct, frozen=True, kw_only=True, tag_field="kind", tag="att
 ShrinkLogLine = ShrinkStarted | AttemptEnded
 
 
+def kinds_of_failure(verdict: Verdict, objective: str) -> frozenset[str]:
+    """Return how an objective failed in a run: by which anomalies, by its own miss, or through another check of the run."""
+    if objective_verdicts(verdict).get(objective) != "fail":
+        return frozenset()
+    failures = [finding for finding in verdict.findings if finding.verdict == "fail" and not finding.informational]
+    if own := next((finding for finding in failures if (finding.about, finding.id) == ("objective", objective)), None):
+        return frozenset(own.history.anomalies if own.history else ()) or frozenset({"missed"})
+    # The ids name members and steps, which a smaller scenario may change.
+    others = (finding for finding in failures if finding.about != "objective")
+    return frozenset(FAILED_START_PREFIX if finding.id.startswith(FAILED_START_PREFIX) else finding.about for finding in others)
+
+
 def read_shrink_log(folder: Path) -> tuple[ShrinkStarted, tuple[AttemptEnded, ...]]:
     """Return the first line of the shrink log in ``folder`` and its attempts, up to the first unreadable line.
 
@@ -86,7 +100,8 @@ class ShrinkAttempts:
     """The runner of a shrink search's candidate scenarios, which logs each outcome and enforces the budget.
 
     ``template`` is the campaign whose settings every run uses, and its ``out`` is the search's directory. ``max_runs`` and
-    ``budget`` limit the number of runs and the time of the search. They do not stop confirmation runs.
+    ``budget`` limit the number of runs and the time of the search. They do not stop confirmation runs. ``kinds`` are the
+    ways in which the original run failed.
     """
 
     def __init__(
@@ -94,6 +109,7 @@ class ShrinkAttempts:
         template: Campaign,
         started: ShrinkStarted,
         *,
+        kinds: frozenset[str],
         clock: Clock,
         max_runs: int | None,
         budget: Duration | None,
@@ -102,6 +118,7 @@ class ShrinkAttempts:
         self._template, self._objective, self._clock, self._most = template, started.objective, clock, max_runs
         self._deadline_ns = None if budget is None else clock.monotonic_ns() + budget.ns
         self._logged_outcomes: dict[tuple[str, str], deque[AttemptEnded]] = {}
+        self._kinds = kinds
         self._known_to_fail: set[str] = set()
         self.made = 0
         self.failed = 0
@@ -191,7 +208,7 @@ class ShrinkAttempts:
                 purpose=purpose,
                 folder=relative,
                 verdict=verdict.verdict,
-                failed=result == "fail",
+                failed=any(self._kinds & kinds_of_failure(run, self._objective) for run in verdict.runs),
                 undecided=result not in {"pass", "fail"},
             )
             self._lines.append(encode(line))

@@ -50,7 +50,23 @@ The two sets are bit masks.
 
 def is_linearizable(operations: Sequence[Operation], budget: SearchBudget) -> bool | None:
     """Return whether the history of one register is linearizable, or None if the budget ran out."""
-    return _Search(_number_values(operations)).run(budget)
+    return search_order(operations, budget).is_linearizable
+
+
+class SearchResult(NamedTuple):
+    """The answer of a search, and where it got stuck. The counts are of acknowledged operations, in the order of their ends.
+
+    The first ``ordered`` have an order. The search could not go on if it had to satisfy the first ``awaited``.
+    """
+
+    is_linearizable: bool | None
+    ordered: int
+    awaited: int
+
+
+def search_order(operations: Sequence[Operation], budget: SearchBudget) -> SearchResult:
+    search = _Search(_number_values(operations))
+    return SearchResult(search.run(budget), search.furthest, search.awaited)
 
 
 def _number_values(operations: Sequence[Operation]) -> list[_Step]:
@@ -89,6 +105,7 @@ class _Search:
                 self._readers.setdefault(step.needs, []).append(index)
         self._by_start = sorted(range(len(self._steps)), key=lambda index: self._steps[index].start, reverse=True)
         self._concurrent: list[list[int]] = []
+        self.furthest = self.awaited = 0
 
     def run(self, budget: SearchBudget) -> bool | None:
         """Search until an order is found, none is left, or the budget runs out."""
@@ -99,6 +116,7 @@ class _Search:
             first, done = self._apply_reads(first, done, value)
             if first == len(self._steps):
                 return True
+            self.furthest = max(self.furthest, first)
             earlier = visited.setdefault((first, done, value), [])
             budget.left -= 1 + len(earlier) // 16 + used.bit_length() // 1024
             if budget.left < 0:
@@ -141,6 +159,7 @@ class _Search:
             if not done >> index - first & 1:
                 waiting += 1
                 if waiting > 1 or self._steps[index].writes == _NONE:
+                    self.awaited = index + 1 if first == self.furthest else self.awaited
                     return False
         return True
 

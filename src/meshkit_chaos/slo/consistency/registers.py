@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Iterable, Sequence
 from typing import Final
 
 from msgspec import structs
 
-from meshkit_chaos.slo.consistency.linearizability import SearchBudget, is_linearizable
+from meshkit_chaos.slo.consistency.linearizability import SearchBudget, SearchResult, is_linearizable, search_order
 from meshkit_chaos.slo.consistency.operations import MAX_WITNESS, NEVER, Anomaly, KeyResult, Operation, hashable, in_order
 
-_WITNESS_BUDGET: Final = 300_000
-"""The number of operations and states that the search for a smaller proof may visit."""
+_WITNESS_BUDGET: Final = 20_000
+"""The number of operations and states that the search for a smaller proof may visit, besides a few for each operation."""
+_NEARBY: Final = 64
 
 
 def check_register(operations: Sequence[Operation], *, budget: int, witness: bool, minimise: bool = True) -> KeyResult:
@@ -20,14 +21,15 @@ def check_register(operations: Sequence[Operation], *, budget: int, witness: boo
 
     With ``witness``, also find the first operation that makes it impossible, and with ``minimise`` a small proof of that.
     """
-    linearizable = is_linearizable(operations, SearchBudget(budget))
+    found = search_order(operations, SearchBudget(budget))
+    linearizable = found.is_linearizable
     if linearizable is None and (impossible := _find_read_of_unwritten_value(operations)):
         return KeyResult((Anomaly(kind="not-linearizable", affected=(impossible,), witness=(impossible,) if witness else ()),))
     if linearizable is None:
         return KeyResult(doubt=f"the search was stopped after {budget:,} states")
     if linearizable:
         return KeyResult()
-    proof = _find_witness(operations, budget, minimise=minimise) if witness else ()
+    proof = _find_witness(operations, found, budget, minimise=minimise) if witness else ()
     last = max((one for one in proof or operations if one.outcome == "ok"), key=lambda one: one.end)
     return KeyResult((Anomaly(kind="not-linearizable", affected=(last,), witness=proof),))
 
@@ -46,44 +48,90 @@ def _find_read_of_unwritten_value(operations: Sequence[Operation]) -> Operation 
     )
 
 
-def _find_witness(operations: Sequence[Operation], budget: int, *, minimise: bool) -> tuple[Operation, ...]:
+class _History:
+    """A history in which the outcomes of all but some operations can be treated as unknown."""
+
+    def __init__(self, operations: Sequence[Operation]) -> None:
+        self._writers: dict[Hashable, list[Operation]] = {}
+        for write in operations:
+            if write.f != "read" and write.outcome != "fail":
+                self._writers.setdefault(hashable(write.value[1] if write.f == "cas" else write.value), []).append(write)
+
+    def find_writers(self, kept: Sequence[Operation]) -> list[Operation]:
+        """Return the other operations that can have written what these observe, also through compare-and-sets."""
+        certain, end = {operation.start for operation in kept}, max(operation.end for operation in kept)
+        found, seen, wanted = list[Operation](), set[Hashable](), _observed_values(kept)
+        while wanted:
+            seen |= wanted
+            writers = (write for value in wanted for write in self._writers.get(value, ()))
+            added = [write for write in writers if write.start < end and write.start not in certain]
+            found += added
+            wanted = _observed_values(added) - seen
+        return sorted(found, key=lambda write: write.start)
+
+    def is_violation(self, kept: Sequence[Operation], budget: SearchBudget) -> bool:
+        """Return whether these acknowledged operations cannot be ordered, even if the outcomes of all others are unknown."""
+        weakened = [*kept, *map(_as_unknown, self.find_writers(kept))]
+        budget.left -= len(weakened)
+        return is_linearizable(weakened, budget) is False
+
+
+def _observed_values(operations: Iterable[Operation]) -> set[Hashable]:
+    observers = (operation for operation in operations if operation.f != "write")
+    return {hashable(observer.value[0] if observer.f == "cas" else observer.value) for observer in observers}
+
+
+def _find_witness(
+    operations: Sequence[Operation], found: SearchResult, budget: int, *, minimise: bool
+) -> tuple[Operation, ...]:
     """Return a few acknowledged operations that cannot be ordered, even if the outcomes of all others are unknown.
 
     The last one to end is the first that makes the history impossible. Only the latest are kept if there are too many.
     """
+    history = _History(operations)
     acknowledged = sorted((operation for operation in operations if operation.outcome == "ok"), key=lambda one: one.end)
-
-    def is_violation(kept: Sequence[Operation], left: SearchBudget) -> bool:
-        certain, end = {one.start for one in kept}, max(one.end for one in kept)
-        begun = [
-            operation
-            for operation in operations
-            if operation.start < end and (operation.f != "read" or operation.start in certain)
-        ]
-        left.left -= len(begun)
-        weakened = [one if one.start in certain or one.outcome != "ok" else _as_unknown(one) for one in begun]
-        return is_linearizable(weakened, left) is False
-
     searching = SearchBudget(budget + 32 * len(operations))
-    counts = range(1, len(acknowledged))
-    *earlier, last = acknowledged[: 1 + bisect_left(counts, True, key=lambda n: is_violation(acknowledged[:n], searching))]
+    count = _find_first_impossible(
+        found, len(acknowledged), lambda count: history.is_violation(acknowledged[:count], searching)
+    )
+    last = acknowledged[count - 1]
     if not minimise:
         return (last,)
-    left = SearchBudget(_WITNESS_BUDGET + 32 * len(operations))
-    needed = _minimise(earlier, lambda kept: left.left > 0 and is_violation([*kept, last], left))
+    # The proof is usually among the latest operations and the writes that they observe.
+    size, left = 1, SearchBudget(_WITNESS_BUDGET + 8 * len(operations))
+    while True:
+        recent = acknowledged[max(0, count - size) : count]
+        writers = (write for write in history.find_writers(recent) if write.outcome == "ok" and write.end < last.end)
+        kept = sorted((*writers, *recent), key=lambda operation: operation.end)
+        if size >= count or history.is_violation(kept, left):
+            break
+        size = 4 * size if left.left > 0 else count
+    left = SearchBudget(_WITNESS_BUDGET + len(operations))
+    needed = _minimise(kept[:-1], lambda rest: history.is_violation([*rest, last], left), left)
     return in_order((*needed[1 - MAX_WITNESS :], last))
+
+
+def _find_first_impossible(found: SearchResult, total: int, is_impossible: Callable[[int], bool]) -> int:
+    """Return the length of the shortest impossible prefix. Each test repeats the search, so try where it got stuck first."""
+    low, high = found.ordered + 1, total
+    for guess in (low, found.awaited, found.awaited - 1, low + _NEARBY):
+        if low <= guess < high:
+            low, high = (low, guess) if is_impossible(guess) else (guess + 1, high)
+    return low + bisect_left(range(low, high), True, key=is_impossible)
 
 
 def _as_unknown(operation: Operation) -> Operation:
     return structs.replace(operation, outcome="unknown", end=NEVER)
 
 
-def _minimise(operations: list[Operation], suffices: Callable[[list[Operation]], bool]) -> list[Operation]:
+def _minimise(
+    operations: list[Operation], suffices: Callable[[list[Operation]], bool], budget: SearchBudget
+) -> list[Operation]:
     """Remove ever smaller ranges of operations, oldest first, as long as the rest suffices."""
     size = len(operations)
     while size:
         at = 0
-        while at < len(operations):
+        while at < len(operations) and budget.left > 0:
             rest = operations[:at] + operations[at + size :]
             if suffices(rest):
                 operations = rest
