@@ -94,8 +94,8 @@ class WatchedRepository(Repository):
                 assert "in use until" in site.page(f"invocation/{item['evidence']}.html")
 
     def check_last_good(self, item, commit):
-        """The last good commit never failed in the cluster in which the first bad one did, or in any if there is none."""
-        clusters = [item["first_bad"]["subject"]["cluster"]] if item["first_bad"] else CLUSTERS
+        """The last good commit never failed in the cluster for which it is named."""
+        clusters = [item["last_good"]["subject"]["cluster"]]
         own = [one for one in self.life.results if one.commit == commit and one.scenario.id == item["scenario"]]
         assert not [one for one in own if one.cluster in clusters and not one.edited and one.took > one.scenario.limit], item
 

@@ -15,6 +15,7 @@ from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.dashboard.builds import MAX_RELEASES, Build
 from meshkit_chaos.dashboard.latest import load_standing_results
 from meshkit_chaos.dashboard.sources import DataSources
+from meshkit_chaos.gate.decision.limits import hold_to_limits
 from meshkit_chaos.gate.model import FAILURE_CODES, Decision, Item, ItemCode, Sighting, sighting_of
 from meshkit_chaos.gate.policy.nightly import CLOCK_TOLERANCE
 from meshkit_chaos.history.model import PastInvocation, PastScenario, ResultQuery
@@ -134,6 +135,11 @@ class Answer(Struct, frozen=True, kw_only=True):
 
     def row_of(self, scenario: str) -> Row | None:
         return next((row for row in self.rows if row.scenario == scenario), None)
+
+    def as_required(self, result: PastScenario) -> PastScenario:
+        """Return a result as the gate judges it, if it requires lower limits than the result ran with."""
+        row = self.row_of(result.scenario)
+        return hold_to_limits(result, row.item.lower_limits) if row and row.item.lower_limits else result
 
     def modules(self) -> dict[str, Row]:
         """Return the worst row of each module, worst first."""

@@ -31,8 +31,10 @@ class Build(Struct, frozen=True, kw_only=True):
 
     @property
     def labels(self) -> dict[str, str]:
-        """The labels of the newest invocation, without those that only say where or why it ran."""
-        return {key: value for key, value in self.invocations[0].subject.items() if key not in _LABELS_OF_A_RUN}
+        """The newest invocation's labels, without those that say where or why it ran. A retest may omit the version."""
+        versions = (past.subject["version"] for past in self.invocations if "version" in past.subject)
+        labels = {key: value for key, value in self.invocations[0].subject.items() if key not in _LABELS_OF_A_RUN}
+        return labels | {"version": version} if (version := next(versions, "")) else labels
 
     @property
     def name(self) -> str:

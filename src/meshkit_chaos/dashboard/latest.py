@@ -5,6 +5,7 @@ A scenario is *missing* if a newer invocation scheduled it but left no result, o
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from typing import Final, Literal
 
 from msgspec import Struct
@@ -14,7 +15,7 @@ from meshkit_chaos.history.model import PastObjective, PastScenario, ResultQuery
 from meshkit_chaos.history.timeline import branch_of, committed_results, is_same_build, split_off_late_runs
 from meshkit_chaos.history.trends.changes import SCENARIO_RESULTS
 from meshkit_chaos.history.views.cells import slowness_key
-from meshkit_chaos.history.views.clusters import deciding_result, with_failing_cluster
+from meshkit_chaos.history.views.clusters import cluster_of, deciding_result, with_failing_cluster
 from meshkit_chaos.verdict.model import VerdictName
 
 VerdictOrMissing = VerdictName | Literal["missing"]
@@ -88,7 +89,9 @@ def _load_standing_results(sources: DataSources, branch: str) -> dict[str, Stand
     return found
 
 
-def load_latest_results(sources: DataSources) -> tuple[Latest, ...]:
+def load_latest_results(
+    sources: DataSources, as_required: Callable[[PastScenario], PastScenario] = lambda result: result
+) -> tuple[Latest, ...]:
     """Return every scenario's status on the default branch, sorted by name. If it never ran there, another branch stands in."""
     builds, known = sources.builds(), {result.scenario: result for result in sources.reader.known()}
     standing = load_standing_results(sources, builds.branch)
@@ -103,10 +106,40 @@ def load_latest_results(sources: DataSources) -> tuple[Latest, ...]:
     newest = {(past.invocation, name) for past in invocations for name in past.announced if past.at == announced[name]}
     cells = sources.reader.cells(sorted({invocation for invocation, _ in newest}))
     lost = {name for _, name in newest - {(cell.invocation, cell.scenario) for cell in cells}}
+    slowest = _load_slowest_clusters(sources, standing)
+    standing = {name: Standing(as_required(slowest.get(name, own.latest)), own.failure) for name, own in standing.items()}
     return tuple(
         _build_status(name, known.get(name), standing.get(name), passed.get(name), lost=name in lost)
         for name in sorted({*known, *announced})
     )
+
+
+def _load_slowest_clusters(sources: DataSources, standing: Mapping[str, Standing]) -> dict[str, PastScenario]:
+    """Return, by scenario, the result of the newest build's slowest cluster among those that have the standing verdict."""
+    builds = sources.builds()
+    own = builds.newest_of(builds.on_branch(builds.branch)).invocations if builds.branches else ()
+    clusters = {past.invocation: cluster_of(past) for past in own if cluster_of(past)}
+    cells = sorted(
+        (cell for cell in sources.reader.cells(list(clusters)) if cell.counts and not cell.is_experiment),
+        key=lambda cell: cell.at,
+    )
+    newest = {(cell.scenario, clusters[cell.invocation]): cell for cell in cells}.values()
+    chosen = {
+        cell.scenario: cell.invocation
+        for cell in sorted(
+            (cell for cell in newest if cell.lo is not None), key=lambda cell: slowness_key(cell.lo, cell.hi, cell.limit)
+        )
+        if (found := standing.get(cell.scenario))
+        and found.latest.invocation in clusters
+        and found.latest.verdict == cell.verdict
+    }
+    loaded = filter(None, map(sources.reader.invocation, sorted(set(chosen.values()))))
+    return {
+        result.scenario: result
+        for _, results in loaded
+        for result in results
+        if chosen.get(result.scenario) == result.invocation
+    }
 
 
 def _load_committed(sources: DataSources, branch: str, scenario: str) -> list[PastScenario]:

@@ -13,7 +13,7 @@ from typing import Final
 from msgspec import Struct, structs
 
 from meshkit_chaos.gate.policy.model import Nightly
-from meshkit_chaos.gate.policy.nightly import last_due_time
+from meshkit_chaos.gate.policy.nightly import last_due_time, next_overdue_time
 from meshkit_chaos.history.model import PastInvocation
 from meshkit_chaos.slo import Duration
 
@@ -104,7 +104,8 @@ def _find_missed_nights(invocations: Sequence[PastInvocation], nightly: Nightly,
     start_times = [one.at for one in invocations if nightly.counts(one.subject)]
     oldest = invocations[-1].at
     missing: list[NightColumn] = []
-    until = None
+    following = next_overdue_time(nightly, now=now)
+    until = None if following is None else following - nightly.grace.ns
     cursor = now
     while (due := last_due_time(nightly, now=cursor)) is not None and due > oldest and len(missing) < len(invocations) + 60:
         if not any(due <= at < (until or now + 1) for at in start_times):

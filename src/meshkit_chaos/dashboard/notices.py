@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from msgspec import Struct
 
+from meshkit_chaos.base.formatting import format_list
 from meshkit_chaos.dashboard.sources import RECENT_INVOCATIONS, DataSources
 from meshkit_chaos.history.model import PastInvocation, ResultCell
 from meshkit_chaos.history.timeline import branch_of
@@ -22,6 +23,7 @@ _TRACKER_ACTIONS: Final = frozenset({"opened", "commented", "reopened", "closed"
 class TicketLink(Struct, frozen=True):
     name: str
     href: str
+    clusters: str
 
 
 def load_deliveries(sources: DataSources) -> Sequence[Delivery]:
@@ -43,8 +45,8 @@ def ticket_name(delivery: Delivery) -> str:
     return f"#{reference}" if reference.isdecimal() else reference
 
 
-def is_about(delivery: Delivery, scenario: str, branch: str, environment_class: str) -> bool:
-    """Return whether a delivery reports on a scenario on a branch, in one environment class or, with "", in any.
+def is_about(delivery: Delivery, scenario: str, branch: str, environment_class: str = "") -> bool:
+    """Return whether a delivery reports on a scenario on a branch, in one environment class or in any.
 
     The oldest deliveries have no branch.
     """
@@ -54,16 +56,15 @@ def is_about(delivery: Delivery, scenario: str, branch: str, environment_class: 
     return is_on_branch and any(environment_class in ("", cause.environment_class) for cause in causes)
 
 
-def find_ticket(deliveries: Sequence[Delivery], scenario: str, branch: str, environment_class: str) -> TicketLink | None:
-    """Return the newest ticket about a scenario on a branch that has not been closed."""
+def find_tickets(deliveries: Sequence[Delivery], scenario: str, branch: str) -> Iterator[TicketLink]:
+    """Yield the tickets about a scenario on a branch that have not been closed, newest first."""
     seen: set[tuple[str, str]] = set()
     for delivery in deliveries:
         thread = delivery.action.channel, delivery.action.thread
-        if thread not in seen and ticket_name(delivery) and is_about(delivery, scenario, branch, environment_class):
-            if delivery.action.occasion != "recovered":
-                return TicketLink(ticket_name(delivery), web_link(delivery))
+        if thread not in seen and ticket_name(delivery) and is_about(delivery, scenario, branch):
             seen.add(thread)
-    return None
+            if delivery.action.occasion != "recovered":
+                yield TicketLink(ticket_name(delivery), web_link(delivery), format_list(delivery.action.clusters))
 
 
 def is_notified(deliveries: Sequence[Delivery], failure: ResultCell, branch: str) -> bool:

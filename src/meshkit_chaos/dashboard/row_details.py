@@ -11,7 +11,7 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.base.formatting import format_duration, format_measured_time
 from meshkit_chaos.dashboard.answers import Answer, Row
-from meshkit_chaos.dashboard.notices import TicketLink, find_ticket, is_notified, load_deliveries
+from meshkit_chaos.dashboard.notices import TicketLink, find_tickets, is_notified, load_deliveries
 from meshkit_chaos.dashboard.sources import DataSources
 from meshkit_chaos.gate.decision.limits import hold_to_limits
 from meshkit_chaos.gate.model import Item
@@ -53,7 +53,7 @@ class RowDetails(Struct, frozen=True, kw_only=True):
     cause: str = ""
     is_drift: bool = False
     compare: str = ""
-    ticket: TicketLink | None = None
+    tickets: tuple[TicketLink, ...] = ()
     is_unnotified: bool = False
     overrides: tuple[Override, ...] = ()
     steps: tuple[Step, ...] = ()
@@ -89,7 +89,7 @@ def _load_row_details(sources: DataSources, answer: Answer, row: Row) -> RowDeta
         cause=cause,
         is_drift=is_drift,
         compare="" if is_drift else build_compare_url(sources.settings.compare, *commits),
-        ticket=find_ticket(deliveries, row.scenario, branch, shown.environment_class if shown else ""),
+        tickets=tuple(find_tickets(deliveries, row.scenario, branch)),
         is_unnotified=failure is not None and not is_notified(deliveries, summarise_as_cell(failure), branch),
         overrides=tuple(override for override in sources.overrides().entries if override.id in item.overrides),
         steps=tuple(steps if row.blocks else steps[:1]),  # the alternatives are overrides, which only a blocking row needs

@@ -150,7 +150,7 @@ def find_streak(
 
 
 def find_last_good(results: Sequence[PastScenario]) -> PastScenario | None:
-    """Return the newest pass of a commit that failed nowhere. ``results`` are sorted newest first."""
+    """Return the newest pass that was not luck. ``results`` are sorted newest first."""
     failed = [one for one in results if one.verdict == "fail" and not one.context.is_experiment]
     passes = (one for one in results if one.verdict == "pass" and not one.context.is_experiment)
     return next((one for one in passes if not _is_luck(one, failed)), None)

@@ -221,15 +221,15 @@ def test_an_overridden_row_shows_the_accepted_failure():
 
 
 def test_a_notification_covers_only_its_environment_class():
-    """An open ticket about another class is neither this failure's ticket, nor a sign that anyone knows of it."""
+    """An open ticket about another class is no sign that anyone knows of this failure."""
     sources = make_sources(night(0, "fail"), policy=make_policy(ALL), deliveries=[delivery(environment_class="other")])
-    assert "none nobody was notified" in page_text(sources)
+    assert "nobody was notified" in page_text(sources)
 
 
-def test_the_last_good_commit_failed_in_no_cluster():
-    """For a missing result, a pass does not make a commit good that failed somewhere else."""
+def test_the_last_good_commit_is_that_of_the_cluster_without_a_result():
+    """Passes in other clusters say nothing about it."""
     policy = make_policy(ALL.replace("['*']", "['*'], clusters: [eu, us]"))
-    results = [night(0, labels={"cluster": "us"}), night(1, labels={"cluster": "us"}), night(2, labels={"cluster": "us"})]
+    results = [night(0, labels={"cluster": "us"}), night(1, labels={"cluster": "us"}), night(2, labels={"cluster": "eu"})]
     (row,) = answer_default_branch(make_sources(*results, night(1, "fail", labels={"cluster": "eu"}), policy=policy)).rows
     assert row.item.last_good.subject["commit"] == commit(2)
 
@@ -245,3 +245,16 @@ def test_a_retired_scenario_leaves_the_metrics():
     """Its last failure would otherwise alert for ever."""
     metrics = StatusFeeds(make_sources(night(0), night(5, scenario="weekly"), night(15, "fail", scenario="gone"))).metrics()
     assert ('"weekly"' in metrics, '"gone"' in metrics) == (True, False)
+
+
+def test_a_missed_night_stays_missed_during_the_next_grace_period():
+    """The next night's run does not stand in for it."""
+    policy = make_policy(ALL + 'nightly: {cron: "0 5 * * *", grace: 6h}')
+    metrics = StatusFeeds(make_sources(night(0), night(2), policy=policy)).metrics()
+    assert "meshkit_chaos_nights_missed 1" in metrics
+
+
+def test_the_badge_of_several_clusters_has_the_slowest_time():
+    """The cluster that reported last may be the faster one."""
+    slow, fast = night(0, labels={"cluster": "eu"}, time=(3 * SECOND, 4 * SECOND)), night(0, labels={"cluster": "us"})
+    assert "≤4" in badge_text(make_sources(structs.replace(fast, at=slow.at + 1), slow), "scenario/leader-killed.svg")

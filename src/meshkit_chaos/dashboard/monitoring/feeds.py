@@ -30,7 +30,10 @@ class StatusFeeds:
         self._sources = sources
 
     def latest_results(self) -> tuple[Latest, ...]:
-        return self._sources.cache.get("latest", lambda: load_latest_results(self._sources))
+        sources, answer = self._sources, answer_default_branch(self._sources)
+        return sources.cache.get(
+            "latest", lambda: load_latest_results(sources, answer.as_required) if answer else load_latest_results(sources)
+        )
 
     def metrics(self) -> str:
         """Render all metrics in the Prometheus text format."""

@@ -15,7 +15,7 @@ from msgspec import Struct
 from meshkit_chaos.base.escaping import one_line
 from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.dashboard import urls
-from meshkit_chaos.dashboard.answers import NO_MODULE
+from meshkit_chaos.dashboard.answers import NO_MODULE, answer_default_branch
 from meshkit_chaos.dashboard.latest import load_standing_results
 from meshkit_chaos.dashboard.sources import DataSources
 from meshkit_chaos.faults import CATALOGUE
@@ -215,6 +215,8 @@ def render_coverage_page(sources: DataSources, page_path: str, parameters: Mappi
     # With many clusters, the failure of the newest build need not be among the newest results.
     failures = (standing.failure for standing in load_standing_results(sources, branch).values() if standing.failure)
     results = (result for result in (*sources.results_on(branch, query), *failures) if not result.context.is_experiment)
+    if answer := answer_default_branch(sources):
+        results = (answer.as_required(result) for result in results)
     matrix = build_coverage_matrix(
         [result for result in results if policy is None or counts_as_exercise(policy, result)],
         sources.reader.known(),

@@ -289,6 +289,8 @@ def _build_cell(
             return GridCell(shown="missing", words=f"{format_day(night.at)}: scheduled, but left no result")
         return GridCell(shown="none", words=f"{format_day(night.at)}: not part of this nightly run")
     worst = _worst_result(results)
+    if worst.flaky:  # its time is that of the passing runs, and so no bound for the others
+        worst = structs.replace(worst, lo=None, hi=None)
     count_note = f"; the worst of {len(results)} results" if len(results) > 1 else ""
     flaky = "; flaky: passed, but some runs failed" if worst.flaky else ""
     invalid_note = "" if worst.counts else "; ignored: a user marked one of its runs as invalid"

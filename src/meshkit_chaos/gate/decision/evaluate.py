@@ -146,7 +146,8 @@ def _find_bounds(case: Case, outcome: Outcome) -> tuple[Sighting | None, Sightin
     """Return the first bad and the last good result among this build and the earlier ones."""
     about, sources = outcome.about, case.sources
     if about is None:
-        return None, sighting_of(find_last_good([one for one in _load_line(case, Place(), None) if sources.is_earlier(one)]))
+        place = next((rerun.slot.place for rerun in outcome.reruns), Place())
+        return None, sighting_of(find_last_good([one for one in _load_line(case, place, None) if sources.is_earlier(one)]))
     if about.result.verdict == "pass" or about.result.context.is_experiment:
         return None, None
     is_own_failure = outcome.verdict == "fail" and about.result.verdict == "fail"
