@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import gzip
 from collections.abc import Coroutine
 from contextlib import AsyncExitStack
@@ -307,3 +308,26 @@ def test_conflicting_target_labels_get_the_exported_prefix() -> None:
 def test_targets_own_up_metric_is_dropped() -> None:
     """An ``up`` series that a target exports itself is dropped in favour of the scraper's."""
     assert label_scraped_samples([(make_labels("up", {}), 1.0)], member="n1", is_up=False) == [(up_labels("n1"), 0.0)]
+
+
+def test_a_page_is_freed_without_a_garbage_collection() -> None:
+    """Neither a reference cycle nor the kept connection holds on to a page, because collections are rare during a run."""
+    body = b"freed_at_once 1\n"
+
+    async def count_remaining_pages() -> int:
+        async with serve_target(respond_with(body)) as url, create_scrape_client(1) as client:
+            for _ in range(3):
+                await asyncio.create_task(fetch_page(client, url, within=GENEROUS, max_bytes=100))
+            await asyncio.sleep(0)
+            return sum(
+                task.done() and not task.cancelled() and task.exception() is None and isinstance(task.result(), MetricsPage)
+                for task in gc.get_objects()
+                if type(task) is asyncio.Task
+            )
+
+    gc.collect()
+    gc.disable()
+    try:
+        assert run(count_remaining_pages()) == 0
+    finally:
+        gc.enable()

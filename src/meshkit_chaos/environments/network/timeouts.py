@@ -77,6 +77,16 @@ class Stopwatch:
             if self._pinging is not None:
                 self._pinging.cancel()
 
+    def close(self) -> None:
+        """Stop for good, and let go of the request.
+
+        The callback leads to the request's task, and so to its response. Timers and connections copy the context that holds
+        this stopwatch, so they would keep that response in memory.
+        """
+        self.stop()
+        self._expire = _do_nothing
+        del self._timer
+
     @property
     def elapsed(self) -> float:
         """The upper bound of the member's response time in seconds, including delays that may have been the tool's."""
@@ -305,7 +315,7 @@ class MemberTimeout:
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
         if self._token is not None:
-            self.stopwatch.stop()
+            self.stopwatch.close()
             _current.reset(self._token)
         await self._cancelling.__aexit__(kind, error, traceback)
 
@@ -345,6 +355,10 @@ def current_stopwatch() -> Stopwatch | None:
     """
     stopwatch = _current.get()
     return stopwatch if stopwatch is not None and stopwatch.running else None
+
+
+def _do_nothing() -> None:
+    pass
 
 
 def _round_to_ms(seconds: float) -> Duration:

@@ -203,7 +203,7 @@ class Prober:
         try:
             await finished.wait()
         finally:
-            stopwatch.stop()
+            stopwatch.close()
         if stopwatch.expired or not task.done():
             task.cancel()
             result = CheckResult(False, f"no response within {self._probe.timeout}")
