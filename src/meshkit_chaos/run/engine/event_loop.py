@@ -322,8 +322,13 @@ class Engine:
             lambda: self._executor.stalls.watch(self._append),
             lambda: record_outside_changes(self._environment, self._append),
             self._run_workloads,
+            self._evaluate_in_background,
             *([self._environment.watch_incidents] if isinstance(self._environment, ReportsIncidents) else []),
         )
+
+    async def _evaluate_in_background(self) -> None:
+        if not kind_of(self._plan.environment).virtual:  # in virtual time, an evaluation delays nothing
+            await self._collector.live_indicators.run()
 
     def _build_live_indicators(self, sampler: RunSampler) -> LiveIndicators:
         """Build the object that evaluates the scenario's indicators (SLIs) during the run, from a sampler's data."""
@@ -337,7 +342,15 @@ class Engine:
             patience=self._slow_server_allowance,
             describe_problem=sampler.current_problem,
             accelerate=sampler.set_accelerated,
+            on_overdue=self._on_evaluation_overdue,
         )
+
+    def _on_evaluation_overdue(self, indicator: str, detail: str, *, guarding: bool) -> None:
+        """Name a query that is too slow, and abort the run if a guard rail could no longer end a fault in time."""
+        if guarding and self._state.stage not in ("verifying", "tearing", "over"):
+            self._notify(do.EngineFailed(f"the guard rail on {indicator} cannot be checked: {detail}"))
+        else:
+            self._append(ev.ProblemNoted(where=f"indicator {indicator}", message=detail))
 
     def _on_background_error(self, error: BaseException) -> None:
         self._notify(do.EngineFailed(f"{type(error).__name__}: {error}"))
@@ -378,9 +391,10 @@ class Engine:
         return metrics.external.slow_response_allowance if metrics is not None and metrics.external is not None else NO_LAG
 
     async def _await_samples(self) -> None:
-        """Wait for samples that a slow metrics server has not delivered within its usual lag."""
+        """Wait for samples that a slow metrics server has not delivered within its usual lag, and for their evaluation."""
         cutoff = self._clock.monotonic_ns() - self._plan.sample_lag.ns - 2 * self._plan.round_every.ns
         await self._collector.live_indicators.wait_for_samples(cutoff, within=self._slow_server_allowance)
+        await self._collector.live_indicators.catch_up()
 
     async def _take_fingerprint(self) -> None:
         """Record the state of all members before the first fault, and start detecting deaths."""

@@ -6,6 +6,7 @@ It feeds guard rails, conditions, prerequisites, the steady-state check and the 
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import pairwise, takewhile
@@ -15,6 +16,7 @@ from msgspec.structs import replace
 
 from meshkit_chaos.environments.sampling.guard_rails import GuardRailState, IndicatorReading
 from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.run.engine.evaluation_queue import MAX_LAG, EvaluationQueue
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.slo import Duration, Indicator
 from meshkit_chaos.verdict.indicators import (
@@ -22,11 +24,11 @@ from meshkit_chaos.verdict.indicators import (
     IndicatorPoint,
     IndicatorTracker,
     JournalFacts,
-    RoundStorage,
     probes_by_name,
 )
 from meshkit_chaos.verdict.indicators.completeness import unavailable_during
 from meshkit_chaos.verdict.indicators.tracker import drop_lost_points
+from meshkit_chaos.verdict.journal.sample_store import Recorder
 from meshkit_chaos.verdict.journal.samples import Round
 
 NO_LAG: Final = Duration(0)
@@ -38,19 +40,25 @@ class SamplingAccelerator(Protocol):
     def __call__(self, source: str, *, enabled: bool) -> None: ...
 
 
+class OverdueListener(Protocol):
+    """A callback for an indicator whose evaluation is far behind. ``guarding`` is true if an active guard rail needs it."""
+
+    def __call__(self, indicator: str, detail: str, /, *, guarding: bool) -> None: ...
+
+
 class LiveIndicators:
     """Evaluates a run's indicators (SLIs) as samples arrive, checks the guard rails, and lets callers wait for a state.
 
     ``facts``: the journal so far. ``on_trip``: called once for each guard rail that trips. ``on_change``: called whenever an
     indicator becomes good, bad or unknown. ``lag``: the delay until a scrape is visible. ``patience``: how much longer to wait
     for a slow server. ``describe_problem``: returns why a source delivers no samples. ``accelerate``: samples a source more
-    often.
+    often. ``on_overdue``: called if a query cannot keep up with the samples.
     """
 
     def __init__(
         self,
         scenario: Scenario,
-        sampled: RoundStorage,
+        sampled: Recorder,
         facts: JournalFacts,
         *,
         on_trip: Callable[[str, str], None],
@@ -59,11 +67,13 @@ class LiveIndicators:
         patience: Duration = NO_LAG,
         describe_problem: Callable[[str], str] = lambda _: "",
         accelerate: SamplingAccelerator | None = None,
+        on_overdue: OverdueListener = lambda *_, **__: None,
     ) -> None:
         self._sampled, self._facts = sampled, facts
         self._on_trip, self._on_change, self._describe_problem = on_trip, on_change, describe_problem
         self._guards = [GuardRailState(indicator=guard.indicator, bad_for=guard.bad_for) for guard in scenario.guard_rails]
-        self._guards_enabled = False
+        self._guarded_after: dict[str, float] | None = None
+        """While the guard rails are enabled, the last tick from before that time of each of their indicators."""
         self._settle = max((objective.settle.ns for objective in scenario.objectives), default=0)
         probes = probes_by_name(scenario.indicators)
         self._indicators = {indicator.name: indicator for indicator in scenario.indicators}
@@ -72,27 +82,63 @@ class LiveIndicators:
         self.points: dict[str, list[IndicatorPoint]] = {name: [] for name in self._indicators}
         self._new_round = asyncio.Event()
         self._accelerate, self._bad = accelerate, set[str]()
+        self._on_overdue, self._reported_slow = on_overdue, set[tuple[str, bool]]()
+        guarded = {guard.indicator for guard in self._guards}
+        self._queue = EvaluationQueue(self._trackers, urgent=guarded, on_result=self._on_result, on_beat=self._check_backlog)
+
+    async def run(self) -> None:
+        """Keep slow queries off the event loop until cancelled. Without this, ``on_round`` evaluates all of them itself."""
+        await self._queue.run()
 
     def on_round(self, round_: Round) -> None:
-        """Evaluate every indicator that reads this new scrape or probe round, and wake the tasks that wait for one."""
-        for name, tracker in self._trackers.items():
-            if tracker.source != round_.source:
-                continue
-            point = tracker.at(self._sampled, round_, self._facts)
-            if point is None:
-                continue
-            history = self.points[name]
-            history.append(point)
-            if len(history) == 1 or history[-2].state != point.state:
-                self._on_change(build_reading(self._indicators[name], point))
-            self._adjust_sampling_rate(name, tracker, bad=point.state == "bad" and not self._would_build_backlog(name, round_))
-            if any(guard.indicator == name for guard in self._guards):
-                reading = build_reading(self._indicators[name], point)
-                self._feed_guards(
-                    replace(reading, silent=point.state == "unknown" and self._has_unresponsive_members(tracker, round_))
-                )
+        """Have every indicator that reads this new scrape or probe round evaluated."""
+        self._queue.add(self._sampled.view(), round_, self._facts)
+        self._wake_waiters()
+
+    def _on_result(self, name: str, round_: Round, point: IndicatorPoint | None) -> None:
+        self._wake_waiters()
+        if point is None:
+            return
+        tracker, history = self._trackers[name], self.points[name]
+        history.append(point)
+        if len(history) == 1 or history[-2].state != point.state:
+            self._on_change(build_reading(self._indicators[name], point))
+        self._adjust_sampling_rate(name, tracker, bad=point.state == "bad" and not self._would_build_backlog(name, round_))
+        if self._guarded_after is not None and round_.tick > self._guarded_after.get(name, math.inf):
+            reading = build_reading(self._indicators[name], point)
+            self._feed_guards(
+                replace(reading, silent=point.state == "unknown" and self._has_unresponsive_members(tracker, round_))
+            )
+
+    def _wake_waiters(self) -> None:
         changed, self._new_round = self._new_round, asyncio.Event()
         changed.set()
+
+    def _check_backlog(self) -> None:
+        """Report each indicator whose evaluation is overdue, once, and again if that leaves a guard rail blind."""
+        for name in filter(self._queue.is_overdue, self._indicators):
+            guarding = name in (self._guarded_after or ())
+            if (name, guarding) not in self._reported_slow:
+                self._reported_slow.add((name, guarding))
+                self._on_overdue(name, self._describe_backlog(name), guarding=guarding)
+        self._wake_waiters()
+
+    def _describe_backlog(self, name: str) -> str:
+        """Name the query that keeps an indicator overdue. That may be another one that shares its thread."""
+        guarded = {guard.indicator for guard in self._guards}
+        slowest = max((other for other in self._indicators if (other in guarded) == (name in guarded)), key=self._queue.cost)
+        cost = self._queue.cost(slowest)
+        return (
+            f"its evaluation is more than {MAX_LAG} behind the samples, because the query of {slowest if cost.ns else name} is "
+            f"too slow{f' ({cost} per sample)' if cost.ns else ''}: select fewer series, or sample less often"
+        )
+
+    async def catch_up(self, *indicators: str) -> None:
+        """Wait until the indicators, by default all, have evaluated the rounds so far, unless they are overdue."""
+        newest = {name: backlog[-1] for name in indicators or self._indicators if (backlog := self._queue.backlog(name))}
+        for name, round_ in newest.items():
+            while round_ in self._queue.backlog(name) and not self._queue.is_overdue(name):
+                await self._new_round.wait()
 
     def _adjust_sampling_rate(self, name: str, tracker: IndicatorTracker, *, bad: bool) -> None:
         """Sample an indicator's sources more often while it is bad, if it measures a state and not a count of events."""
@@ -123,10 +169,13 @@ class LiveIndicators:
 
     def enable_guard_rails(self) -> None:
         """Start checking the guard rails. They are off at first, so that a system that is starting up trips none."""
-        self._guards_enabled = True
+        self._guarded_after = {
+            guard.indicator: max((round_.tick for round_ in self._queue.backlog(guard.indicator)), default=-math.inf)
+            for guard in self._guards
+        }
 
     def disable_guard_rails(self) -> None:
-        self._guards_enabled = False
+        self._guarded_after = None
 
     def _has_unresponsive_members(self, tracker: IndicatorTracker, round_: Round) -> bool:
         """Return whether a member without an active fault failed to answer the scrape that an indicator depends on.
@@ -142,9 +191,7 @@ class LiveIndicators:
         )
 
     def _feed_guards(self, reading: IndicatorReading) -> None:
-        """Pass a reading to its indicator's guard rails, if they are enabled, and report any that trip."""
-        if not self._guards_enabled:
-            return
+        """Pass a reading to its indicator's guard rails, and report any that trip."""
         for index, guard in enumerate(self._guards):
             if guard.indicator != reading.indicator or guard.tripped:
                 continue
@@ -154,6 +201,8 @@ class LiveIndicators:
 
     def last(self, indicator: str) -> IndicatorReading:
         """Return an indicator's latest reading, with any problem that keeps its source from delivering more."""
+        if self._queue.is_overdue(indicator):
+            return IndicatorReading(indicator=indicator, state="unknown", detail=self._describe_backlog(indicator))
         source = self._trackers[indicator].source
         suffix = f": {problem}" if (problem := self._describe_problem(source)) else ""
         if not self.points[indicator]:
@@ -200,8 +249,12 @@ class LiveIndicators:
                     checked = len(self.points[indicator])
                     await self._new_round.wait()
         met = self._find_first_point(indicator, state, after=after)
+        if met is None and (backlog := self._queue.backlog(indicator)):
+            await self.catch_up(indicator)
+            met = self._find_first_point(indicator, state, after=after, by=backlog[-1].tick)
         if met is None and lag != NO_LAG:  # a slow server may deliver a timely sample late
             await self.wait_for_samples(after + within.ns, within=self._patience)
+            await self.catch_up(indicator)
             met = self._find_first_point(indicator, state, after=after, by=after + within.ns)
         if met is None:
             return False, f"{indicator} was not {state} within {within}: {self.last(indicator).detail}"
@@ -260,6 +313,8 @@ class LiveIndicators:
 
         At least ``min_samples`` samples are required.
         """
+        if self._queue.is_overdue(indicator):
+            return False, f"{indicator} is unknown: {self._describe_backlog(indicator)}"
         points: Sequence[IndicatorPoint] = [point for point in self.points[indicator] if point.start >= since]
         points = drop_lost_points(points) if min_samples else points
         wrong = next((point for point in points if point.state != "good"), None)

@@ -11,7 +11,8 @@ Since version 3, so do ``label_replace`` and ``label_join``.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from typing import Final, Protocol
 
@@ -28,7 +29,7 @@ from meshkit_chaos.slo.promql.functions import (
     label_replace,
 )
 from meshkit_chaos.slo.promql.label_sets import drop_metric_name, require_distinct
-from meshkit_chaos.slo.promql.range_functions import OVER_TIME, RATES, Window, predict_linear
+from meshkit_chaos.slo.promql.range_functions import OUTLINE_FUNCTIONS, OVER_TIME, RATES, Window, predict_linear
 from meshkit_chaos.slo.promql.required_metrics import Export, RequiredMetrics, presence_only_selectors
 from meshkit_chaos.slo.promql.results import (
     NoData,
@@ -64,6 +65,9 @@ from meshkit_chaos.slo.promql.target_labels import AS_STORED, LabelView
 _MAX_SAMPLES: Final = 5_000_000
 _MAX_STEPS: Final = 11_000
 _DEFAULT_SETTINGS: Final = EvaluationSettings()
+
+_Results = dict[tuple[int, int], tuple[Node, list[Sample]]]
+"""Results by the ``id`` of their expression and their time. Holding the expression keeps its ``id`` from being reused."""
 
 
 class Corrections(Protocol):
@@ -106,6 +110,19 @@ class Evaluator:
         self._presence_only = presence_only_selectors(query)
         self._cacheable = not any(map(_depends_on_time, walk(query.root)))
         self._last: tuple[object, float | NoData] | None = None
+        self._shared: _Results | None = None
+
+    @contextmanager
+    def sharing_results(self) -> Iterator[None]:
+        """Evaluate each subexpression only once in the block. All calls in it must use the same samples and corrections."""
+        self._shared = {}
+        try:
+            yield
+        finally:
+            self._shared = None
+
+    def _begin(self, storage: Storage, corrections: Corrections | None) -> _Evaluation:
+        return _Evaluation(storage, self.settings, self.selections, self._presence_only, corrections, shared=self._shared)
 
     def at(self, storage: Storage, at_ns: int) -> Scalar | Vector:
         """Evaluate the PromQL query over the stored samples at the time ``at_ns``. Raises EvaluationError."""
@@ -113,7 +130,7 @@ class Evaluator:
 
     def part(self, node: Node, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> list[Sample]:
         """Evaluate ``node``, a vector subexpression of the PromQL query, at the time ``at_ns``. Raises EvaluationError."""
-        return _Evaluation(storage, self.settings, self.selections, self._presence_only, corrections).eval_vector(node, at_ns)
+        return self._begin(storage, corrections).eval_vector(node, at_ns)
 
     def number(
         self, storage: Storage, at_ns: int, *, skip_nan: bool = False, corrections: Corrections | None = None
@@ -150,7 +167,7 @@ class Evaluator:
         self, storage: Storage, at_ns: int, corrections: Corrections | None = None
     ) -> tuple[Scalar | Vector, str]:
         """Return the query's result, and a description of the first NaN in its evaluation (empty if there was none)."""
-        evaluation = _Evaluation(storage, self.settings, self.selections, self._presence_only, corrections)
+        evaluation = self._begin(storage, corrections)
         if self.query.kind == "scalar":
             return Scalar(evaluation.number(self.query.root, at_ns)), evaluation.nan
         return Vector(tuple(evaluation.eval_vector(self.query.root, at_ns))), evaluation.nan
@@ -174,13 +191,15 @@ class _Evaluation:
         selections: dict[Selector, Selection],
         presence_only: frozenset[int],
         corrections: Corrections | None,
+        *,
+        shared: _Results | None,
     ) -> None:
         """Start one evaluation of a PromQL query over the stored samples.
 
         ``selections`` caches the series that each selector matches. ``presence_only`` holds the ``id`` of each selector whose
         values the query ignores, so that a NaN in it does not matter.
         """
-        self._corrections = corrections
+        self._corrections, self._shared = corrections, shared
         self._storage = storage
         self._settings = settings
         self._selections = selections
@@ -227,7 +246,11 @@ class _Evaluation:
 
     def eval_vector(self, node: Node, at_ns: int) -> list[Sample]:
         """Evaluate a vector PromQL expression at a time, and remember the series if it gives the first NaN."""
+        if self._shared is not None and (known := self._shared.get((id(node), at_ns))):
+            return known[1]
         samples = self._dispatch_vector(node, at_ns)
+        if self._shared is not None:
+            self._shared[id(node), at_ns] = node, samples
         if not self.nan and id(node) not in self._presence_only:
             for labels, value in samples:
                 if math.isnan(value):
@@ -344,14 +367,27 @@ class _Evaluation:
 
     def _eval_range_function(self, node: Call, at_ns: int) -> list[Sample]:
         """Evaluate a function over a range vector, such as ``rate`` or ``max_over_time``."""
-        name = node.function
-        windows = self._eval_range(name, series_argument(node), at_ns)
+        name, argument = node.function, series_argument(node)
+        idle: list[Sample] = []
+        if isinstance(argument, Selector):
+            selection, end = self._selections[argument], at_ns - argument.offset_ns
+            if name in OUTLINE_FUNCTIONS and argument.metric:  # series of different metrics need the check for collisions
+                idle, matches = selection.split_idle(self._storage, end - (argument.range_ns or 0), end)
+                self._charge_samples(len(idle))
+            else:
+                matches = selection.matching_series(self._storage)
+            windows = self._eval_range(name, argument, matches, end)
+        else:
+            assert isinstance(argument, Subquery), argument
+            shared, self._shared = self._shared, None  # the results of all steps would fill the memory
+            windows = self._eval_subquery(argument, at_ns)
+            self._shared = shared
         if name == "absent_over_time":
             return absent(node.args[-1], present=bool(windows))
         if name == "last_over_time":  # the only one that keeps the metric name
             return [Sample(window.labels, window.values[-1]) for window in windows]
         results = self._reduce_windows(node, windows, at_ns)
-        return self._drop_metric_names(node, results, f"{name}()")
+        return self._drop_metric_names(node, results, f"{name}()") + idle
 
     def _reduce_windows(self, node: Call, windows: Iterable[Window], at_ns: int) -> list[tuple[Labels, float]]:
         """Apply a PromQL range function to each series' samples in the range, and omit series with too few samples."""
@@ -368,19 +404,16 @@ class _Evaluation:
             rates = ((window.labels, RATES[name](window, self._settings)) for window in windows)
         return [(labels, value) for labels, value in rates if value is not None]
 
-    def _eval_range(self, function: str, node: Node, at_ns: int) -> list[Window]:
-        """Evaluate the range selector or subquery that a PromQL ``function`` takes, to each series' samples in the range."""
-        if isinstance(node, Subquery):
-            return self._eval_subquery(node, at_ns)
-        assert isinstance(node, Selector), node
+    def _eval_range(self, function: str, node: Selector, matches: list[tuple[Labels, SeriesLike]], end: int) -> list[Window]:
+        """Return the samples in the range of a selector that ``function`` takes, for each of the series in ``matches``."""
         assert node.range_ns is not None, node
-        end = at_ns - node.offset_ns
+        start, selection, closed = end - node.range_ns, self._selections[node], self._settings.closed
+        select = selection.outline if function in OUTLINE_FUNCTIONS else select_window
         out = []
-        for labels, series in self._selections[node].matching_series(self._storage):
-            found = select_window(series, labels, start_ns=end - node.range_ns, end_ns=end, settings=self._settings)
-            if found is not None:
+        for labels, series in matches:
+            if (found := select(series, labels, start, end, closed=closed)) is not None:
                 self._charge_samples(len(found.times))
-                if not self.nan and id(node) not in self._presence_only and any(map(math.isnan, found.values)):
+                if any(map(math.isnan, found.values)) and id(node) not in self._presence_only:
                     self._record_nan(node, labels)
                 out.append(found if self._corrections is None else self._corrections.correct_window(function, series, found))
         return out

@@ -147,7 +147,7 @@ def add_compensated(increment: float, total: float, compensation: float) -> tupl
 def compensated_sum(values: Iterable[float]) -> float:
     """Sum values with Kahan-Neumaier compensation for rounding errors."""
     total = compensation = 0.0
-    for value in values:
+    for value in filter(None, values):  # most rates are zero, which changes nothing
         total, compensation = add_compensated(value, total, compensation)
     return total if math.isinf(total) else total + compensation
 

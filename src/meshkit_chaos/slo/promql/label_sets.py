@@ -2,23 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Final
 
 from meshkit_chaos.slo.promql.errors import EvaluationError
 from meshkit_chaos.slo.promql.results import Sample, format_labels
 from meshkit_chaos.slo.promql.storage import Labels
 
+_CACHED: Final = 65_536
+"""The number of results to keep. Every round repeats the operations of the last one on the same label sets."""
 
+
+@lru_cache(maxsize=_CACHED)
 def drop_metric_name(labels: Labels) -> Labels:
     """Return a series' label set without its metric name (``__name__``)."""
     return tuple(pair for pair in labels if pair[0] != "__name__")
 
 
-def keep_labels(labels: Labels, names: Collection[str]) -> Labels:
+@lru_cache(maxsize=_CACHED)
+def keep_labels(labels: Labels, names: tuple[str, ...]) -> Labels:
     return tuple(pair for pair in labels if pair[0] in names)
 
 
-def drop_labels(labels: Labels, names: Collection[str]) -> Labels:
+@lru_cache(maxsize=_CACHED)
+def drop_labels(labels: Labels, names: tuple[str, ...]) -> Labels:
     """Return the label set without the named labels and without the metric name."""
     return tuple(pair for pair in labels if pair[0] not in names and pair[0] != "__name__")
 

@@ -23,13 +23,21 @@ from meshkit_chaos.slo.promql.storage import EvaluationSettings, Labels
 
 
 class Window(Struct, frozen=True):
-    """The samples of one series in a range. ``start_ns`` and ``end_ns`` are the range's ends, after the offset."""
+    """The samples of one series in a range. ``start_ns`` and ``end_ns`` are the range's ends, after the offset.
+
+    ``omitted`` counts the samples that are left out because they do not matter to the ``OUTLINE_FUNCTIONS``.
+    """
 
     labels: Labels
     times: list[int]
     values: list[float]
     start_ns: int
     end_ns: int
+    omitted: int = 0
+
+
+OUTLINE_FUNCTIONS: Final = frozenset({"rate", "increase", "delta", "resets"})
+"""The functions that need only the ends of a range, the samples around each decrease, and the number of samples."""
 
 
 def _count_changes(values: list[float]) -> float:
@@ -74,8 +82,10 @@ def _extrapolated_change(window: Window, settings: EvaluationSettings, *, counte
         for before, now in pairwise(values):
             if now < before:
                 result += before
+    if not result:
+        return result
     sampled = (times[-1] - times[0]) / _NS_PER_SECOND
-    spacing = sampled / (len(times) - 1)
+    spacing = sampled / (len(times) + window.omitted - 1)
     to_start = (times[0] - window.start_ns) / _NS_PER_SECOND
     to_end = (window.end_ns - times[-1]) / _NS_PER_SECOND
     to_zero = sampled * (values[0] / result) if counter and result > 0 and values[0] >= 0 else math.inf

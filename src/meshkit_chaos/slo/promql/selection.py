@@ -6,14 +6,18 @@ from __future__ import annotations
 
 import math
 from array import array
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from itertools import chain, compress
 from operator import ne, sub
 from typing import Final, Generic, TypeVar
 
+from msgspec import Struct
+
+from meshkit_chaos.slo.promql.label_sets import drop_metric_name
 from meshkit_chaos.slo.promql.range_functions import Window
+from meshkit_chaos.slo.promql.results import Sample
 from meshkit_chaos.slo.promql.storage import (
     EvaluationSettings,
     Labels,
@@ -79,6 +83,24 @@ def _change_times(series: SeriesLike, settings: EvaluationSettings) -> Iterator[
             yield from (times[index] + lifetime, later[index])
 
 
+class _Outline(Struct):
+    """The ``breaks`` of a series from index ``first`` to ``last``: the samples that decrease, are NaN, or follow a NaN."""
+
+    series: SeriesLike
+    first: int
+    last: int
+    breaks: list[int]
+
+
+class _IdleState(Struct):
+    """How many of the first samples of a series are known to be zero or ``stale``, and the series' rate while that lasts."""
+
+    series: SeriesLike
+    rate: Sample
+    checked: int = 0
+    stale: int = 0
+
+
 class Selection:
     """The stored series that one PromQL selector matches, cached by label set because the storage grows with each scrape.
 
@@ -97,6 +119,8 @@ class Selection:
         self._known: dict[Labels, Labels | None] = {}
         self._last_candidates: Sequence[SeriesLike] = ()
         self._last_matches: list[tuple[Labels, SeriesLike]] = []
+        self._outlines: dict[int, _Outline] = {}
+        self._idle: dict[int, _IdleState] = {}
         self._newest = ChangeCache(selector.metric, self._read_snapshot)
 
     def matching_series(self, storage: Storage) -> list[tuple[Labels, SeriesLike]]:
@@ -107,6 +131,58 @@ class Selection:
         self._last_candidates = found
         self._last_matches = [(labels, series) for series in found if (labels := self._labels(series.labels)) is not None]
         return self._last_matches
+
+    def split_idle(self, storage: Storage, start_ns: int, end_ns: int) -> tuple[list[Sample], list[tuple[Labels, SeriesLike]]]:
+        """Return the rates of the matching counters that have always been zero, and the other matching series.
+
+        Exporters create a counter for every combination of labels, so most are idle. Those need no calculation, provided that
+        they have two samples in the range.
+        """
+        rates, others = [], []
+        for match in self.matching_series(storage):
+            labels, series = match
+            known = self._idle.get(id(labels))  # cheaper than hashing the labels
+            if known is None or known.series is not series:
+                known = self._idle[id(labels)] = _IdleState(series, Sample(drop_metric_name(labels), 0.0))
+            count = bisect_right(series.times, end_ns)
+            while known.checked < count and (not (value := series.values[known.checked]) or is_stale(value)):
+                known.checked += 1
+                known.stale += bool(value)
+            second_last = count - known.stale - 2
+            if known.checked >= count and second_last >= 0 and series.times[second_last] > start_ns:
+                rates.append(known.rate)
+            else:
+                others.append(match)
+        return rates, others
+
+    def outline(self, series: SeriesLike, labels: Labels, start_ns: int, end_ns: int, *, closed: bool) -> Window | None:
+        """Return a range of a matching series like ``select_window``, but only the samples that ``OUTLINE_FUNCTIONS`` need.
+
+        Each sample is examined once, so the cost of a round does not grow with the length of the range.
+        """
+        times, values = series.times, series.values
+        first, last = bisect_right(times, start_ns - closed), bisect_right(times, end_ns) - 1
+        if first > last:
+            return None
+        known = self._outlines.get(id(labels))
+        if known is None or known.series is not series or not known.first <= first <= known.last + 1:
+            known = self._outlines[id(labels)] = _Outline(series, first, first - 1, [])
+        breaks = known.breaks
+        while known.last < last:
+            index = known.last = known.last + 1
+            if not values[index] >= values[index - 1 if index else 0]:  # also true for NaN
+                breaks.append(index)
+        if first < last and (not breaks or breaks[-1] <= first):
+            return Window(
+                labels, [times[first], times[last]], [values[first], values[last]], start_ns, end_ns, last - first - 1
+            )
+        inside = breaks[bisect_right(breaks, first) : bisect_left(breaks, last + 1)]
+        needed = sorted({first, last, *inside, *(index - 1 for index in inside)})
+        kept = [index for index in needed if not is_stale(values[index])]
+        if not kept:
+            return None
+        omitted = last - first + 1 - len(needed)
+        return Window(labels, [times[index] for index in kept], [values[index] for index in kept], start_ns, end_ns, omitted)
 
     def newest(self, storage: Storage, at_ns: int, settings: EvaluationSettings) -> tuple[list[Labels], bytes]:
         """Return the labels and values that the instant selector reads at a time, for use as a cache key.
@@ -146,11 +222,9 @@ def latest_sample(series: SeriesLike, at_ns: int, settings: EvaluationSettings) 
     return time, value
 
 
-def select_window(
-    series: SeriesLike, labels: Labels, *, start_ns: int, end_ns: int, settings: EvaluationSettings
-) -> Window | None:
-    """Return a series' samples in a range, without staleness markers; None if there are none."""
-    first = bisect_right(series.times, start_ns - 1 if settings.closed else start_ns)
+def select_window(series: SeriesLike, labels: Labels, start_ns: int, end_ns: int, *, closed: bool) -> Window | None:
+    """Return a series' samples in a range, without staleness markers; None if there are none. ``closed`` includes the start."""
+    first = bisect_right(series.times, start_ns - closed)
     last = bisect_right(series.times, end_ns)
     if first >= last:
         return None

@@ -92,11 +92,13 @@ class _Corrections:
 
         Without it, a range ``function`` such as ``increase()`` would miss that first rise.
         """
+        first, value = window.times[0], window.values[0]
+        index = bisect_left(series.times, first)
+        if value == (series.values[index - 1] if index else 0):
+            return window
         counter = function in _COUNTER_FUNCTIONS or (function in _AFFECTED and _is_named_like_counter(series))
         if not (counter or function in _CHANGE_COUNTS):
             return window
-        first, value = window.times[0], window.values[0]
-        index = bisect_left(series.times, first)
         previous = self._sample_before_gap(series, index, counter=counter)
         if previous is None or previous[1] == value or first <= window.start_ns + 1:
             return window

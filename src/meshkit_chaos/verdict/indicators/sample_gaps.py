@@ -17,9 +17,11 @@ from typing import Final, NamedTuple
 from meshkit_chaos.slo import Indicator, Probe
 from meshkit_chaos.slo.probe import PROBE_SERIES
 from meshkit_chaos.slo.promql import EvaluationSettings, Evaluator, Labels, Selector, SeriesLike, Storage, is_stale, label
+from meshkit_chaos.slo.promql.range_functions import OUTLINE_FUNCTIONS
 from meshkit_chaos.slo.promql.required_metrics import COUNTER_SUFFIXES
 from meshkit_chaos.slo.promql.selection import Selection
 from meshkit_chaos.slo.promql.storage import Series
+from meshkit_chaos.slo.promql.supported_subset import RANGE_FUNCTIONS
 from meshkit_chaos.slo.promql.syntax_tree import Call, Node, Subquery, children, series_argument, walk
 from meshkit_chaos.slo.promql.target_labels import LabelView
 from meshkit_chaos.verdict.indicators.completeness import expected_absent_members, unavailable_during
@@ -122,6 +124,11 @@ class RangeGaps:
         self._counters = {series_argument(call) for call in calls}
         # For a range inside a subquery, the best case is neither of the extremes nor the line.
         self._nested = {one for one, reach in self._lookback.items() if one.range_ns and reach > one.range_ns + one.offset_ns}
+        ranges = [node for node in walk(query.root) if isinstance(node, Call) and node.function in RANGE_FUNCTIONS]
+        sensitive = {series_argument(call) for call in ranges if call.function not in OUTLINE_FUNCTIONS}
+        self._only_rated = {
+            one for one in self._counters - sensitive - self._nested if isinstance(one, Selector) and not one.offset_ns
+        }
         # A reset before the run was not caused by the run.
         resets = (node for node in walk(query.root) if isinstance(node, Call) and node.function == "resets")
         self._reset_selectors = {node for call in resets for node in walk(call) if isinstance(node, Selector)}
@@ -220,7 +227,11 @@ class RangeGaps:
         fillings = [{selector: one.line for selector, one in bounds.items()}]
         fillings += ({key: one.high if key in high else one.low for key, one in bounds.items()} for high in corners)
         values = [assessment.value]
+        tried = [{selector: self._plain[selector].matching_series(storage) for selector in bounds}]
         for filling in fillings:
+            if filling in tried:
+                continue
+            tried.append(filling)
             for selector, selection in self._filled.items():
                 selection.series = filling[selector]
             other = assess(self._assessor)
@@ -231,15 +242,35 @@ class RangeGaps:
 
     def _fill_selector_gaps(self, selector: Selector, storage: Storage, tick: int, facts: JournalFacts) -> _FilledSeries:
         """Return a selector's series with their gaps filled by the lowest, interpolated and highest values."""
-        fillings = _FilledSeries([], [], [])
-        for shown, series in self._plain[selector].matching_series(storage):
-            source = self._sources.get(source_of_series(series.labels, self._probes))
+        selection, span = self._plain[selector], (tick - self._lookback[selector], tick)
+        matches = selection.matching_series(storage)
+        active = selection.split_idle(storage, *span)[1] if selector in self._only_rated else matches
+        active_ids = set(map(id, active))
+        stays_idle: dict[object, bool] = {}
+        fillings = _FilledSeries(list(matches), list(matches), list(matches))
+        for index, match in enumerate(matches):
+            shown, series = match
+            if (source := self._sources.get(source_of_series(series.labels, self._probes))) is None:
+                continue
+            # Only a gap at its end can hide an increase of an idle counter, and a member's series share their gaps.
+            ending = None if id(match) in active_ids else _describe_ending(series, source, tick)
+            if stays_idle.get(ending):
+                continue
             counter = selector in self._counters or label(series.labels, "__name__").endswith(COUNTER_SUFFIXES)
-            span = (tick - self._lookback[selector], tick)
-            filled = [series] * 3 if source is None else _fill_gaps(series, source, facts, span, counter=counter)
+            filled = _fill_gaps(series, source, facts, span, counter=counter)
+            if ending is not None and stays_idle.setdefault(ending, _UNBOUNDED not in filled[-1].values):
+                continue
             for selected, variant in zip(fillings, filled, strict=True):
-                selected.append((shown, variant))
+                selected[index] = (shown, variant)
         return fillings
+
+
+def _describe_ending(series: SeriesLike, source: _SourceGaps, tick: int) -> tuple[object, ...]:
+    """Return everything that determines how the gaps after the last usable sample of an idle counter are filled."""
+    usable = last = bisect_right(series.times, tick) - 1
+    while usable >= 0 and (series.values[usable] or series.times[usable] in source.late):
+        usable -= 1
+    return id(source), label(series.labels, "member"), usable >= 0 and series.times[usable], bool(series.values[last])
 
 
 _Selected = list[tuple[Labels, SeriesLike]]
@@ -294,7 +325,8 @@ def _fill_gaps(
     oldest = span[0]
     for gap in source.since(span[0]):
         if gap.delay:
-            missing |= _correct_late_sample(series, gap) if counter else {}
+            if counter:
+                missing |= _correct_late_sample(series, gap)
             oldest = min(oldest, gap.start)
             continue
         if gap.members is not None and member and member not in gap.members:
@@ -313,10 +345,9 @@ def _fill_gaps(
         return [series] * 3
     part = slice(max(0, bisect_left(series.times, oldest) - 2), bisect_right(series.times, span[1]))
     samples = dict(zip(series.times[part], series.values[part], strict=True))
-    return [
-        _build_series(series.labels, samples | dict(zip(missing, one, strict=True)))
-        for one in zip(*missing.values(), strict=True)
-    ]
+    guesses = list(zip(*missing.values(), strict=True))
+    built = {guess: _build_series(series.labels, samples | dict(zip(missing, guess, strict=True))) for guess in set(guesses)}
+    return [built[guess] for guess in guesses]
 
 
 def _prepend_zero(series: SeriesLike, start: int) -> SeriesLike:

@@ -64,7 +64,7 @@ def primary_source(query: Query, *, default: str, probes: Mapping[str, Probe]) -
 
 def source_of_series(labels: Labels, probes: Mapping[str, Probe]) -> str:
     """Return the name of the probe that produced a series, or ``scrape``."""
-    probe = label(labels, "probe")
+    probe = label(labels, "probe") if probes else ""
     return probe if probe in probes and label(labels, "__name__") in PROBE_SERIES else SCRAPE
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from heapq import nsmallest
 from typing import Final
 
 from msgspec import Struct
@@ -52,7 +53,8 @@ class Assessor:
     def at(self, storage: Storage, at_ns: int, corrections: Corrections | None = None) -> Assessment:
         """Return whether the indicator is good, bad or unknown at a time. An evaluation error gives unknown."""
         try:
-            return (self._assess_alert if self._indicator.alert else self._assess_threshold)(storage, at_ns, corrections)
+            with self._evaluator.sharing_results():  # the search for missing data evaluates parts of the query again
+                return (self._assess_alert if self._indicator.alert else self._assess_threshold)(storage, at_ns, corrections)
         except EvaluationError as error:
             return Assessment("unknown", reason=f"the query cannot be evaluated: {error}")
 
@@ -132,9 +134,10 @@ class Assessor:
 
 def _describe_firing_alert(samples: Sequence[Sample]) -> str:
     """Return a sentence that lists the first few series for which an alert fires."""
-    shown = [f"{format_labels(labels)} = {value:g}" if labels else f"the value {value:g}" for labels, value in sorted(samples)]
-    more = f" and {len(shown) - _MAX_SHOWN_SERIES} more" if len(shown) > _MAX_SHOWN_SERIES else ""
-    return f"the alert fires for {', '.join(shown[:_MAX_SHOWN_SERIES])}{more}"
+    first = nsmallest(_MAX_SHOWN_SERIES, samples)
+    shown = [f"{format_labels(labels)} = {value:g}" if labels else f"the value {value:g}" for labels, value in first]
+    more = f" and {len(samples) - len(first)} more" if len(samples) > len(first) else ""
+    return f"the alert fires for {', '.join(shown)}{more}"
 
 
 def fires_despite_failed_scrapes(query: Query) -> bool:

@@ -21,7 +21,7 @@ from msgspec.structs import replace
 
 from meshkit_chaos.base.formatting import format_duration
 from meshkit_chaos.slo import Band, Goodness, Indicator, Probe
-from meshkit_chaos.slo.promql import Evaluator, Labels, PromQLError, SeriesLike, Storage, parse
+from meshkit_chaos.slo.promql import Evaluator, Labels, PromQLError, Series, SeriesLike, Storage, parse
 from meshkit_chaos.slo.promql.target_labels import PrometheusView
 from meshkit_chaos.verdict.indicators.completeness import ExportTracker, expected_absent_members, explain_incomplete_round
 from meshkit_chaos.verdict.indicators.corrections import assess_with_corrections, may_need_corrections
@@ -384,7 +384,7 @@ class _TruncatedStorage:
     def _truncate(self, series: SeriesLike) -> SeriesLike:
         """Return a series without the samples after the last finished round of the probe that produced it."""
         last = self._last.get(source_of_series(series.labels, self._probes))
-        if last is None or not series.times or series.times[-1] <= last:
+        if last is None or not series.times or (isinstance(series, Series) and series.times[-1] <= last):
             return series
         count = bisect_right(series.times, last)
         return _TruncatedSeries(series.labels, series.times[:count], series.values[:count])

@@ -42,8 +42,8 @@ class GrowingSeries:
             self.columns = columns
         if self.times and time <= self.times[-1]:
             raise ValueError(f"{self.labels} has a sample at {self.times[-1]}; one at {time} cannot follow")
+        self.values.append(value)  # first, because another thread may look up the value of any time that it sees
         self.times.append(time)
-        self.values.append(value)
 
     def since(self, index: int) -> Series:
         """Return an immutable copy of the series from the sample at ``index`` onwards."""
@@ -82,14 +82,29 @@ class _RowBuffer:
     def flush(self) -> None:
         if self._times:
             for index, series in enumerate(self.series):
+                series.values.extend(self._values[index :: len(self.series)])  # first, as in `GrowingSeries.append`
                 series.times.extend(self._times)
-                series.values.extend(self._values[index :: len(self.series)])
             self._times, self._values = array("q"), array("d")
 
     def end(self) -> None:
         """Flush the rows and forget the newest time, because a series is about to be appended to in another way."""
         self.flush()
         self._newest = None
+
+
+@dataclass(frozen=True, slots=True)
+class RecorderView:
+    """The series that a recorder had at one time, which another thread may read. They may also hold later samples."""
+
+    by_name: Mapping[str, tuple[GrowingSeries, ...]]
+    rounds: Mapping[str, Sequence[Round]]
+
+    def named(self, name: str) -> Sequence[GrowingSeries]:
+        """Return the series of a metric, or all series if ``name`` is empty."""
+        return self.by_name.get(name, ())
+
+    def rounds_of(self, source: str) -> Sequence[Round]:
+        return self.rounds.get(source, ())
 
 
 class Recorder:
@@ -99,6 +114,7 @@ class Recorder:
         self._series: dict[Labels, GrowingSeries] = {}
         self._by_name: dict[str, list[GrowingSeries]] = {}
         self._rounds: dict[str, list[Round]] = {}
+        self._view: RecorderView | None = None
         self._present: dict[str, dict[str, tuple[Header, ...]]] = {}
         self._headers = HeaderCache()
         self._columns: dict[Header, _RowBuffer] = {}
@@ -164,6 +180,7 @@ class Recorder:
         if series is None:
             series = self._series[labels] = GrowingSeries(labels)
             self._by_name.setdefault(label(labels, "__name__"), []).append(series)
+            self._view = None
         return series
 
     def _mark_stale(self, before: Sequence[Header], now: Sequence[Header], at: int) -> None:
@@ -185,8 +202,15 @@ class Recorder:
 
     def named(self, name: str) -> Sequence[GrowingSeries]:
         """Return the current series of a metric, or all series if ``name`` is empty."""
+        return self.view().named(name)
+
+    def view(self) -> RecorderView:
+        """Return a view of all samples so far. It is the same until a series is added, so that queries can cache matches."""
         self._flush_buffers()
-        return self._by_name.get(name, ()) if name else tuple(self._series.values())
+        if self._view is None:
+            by_name = {name: tuple(group) for name, group in self._by_name.items()}
+            self._view = RecorderView(by_name | {"": tuple(self._series.values())}, self._rounds)
+        return self._view
 
     def rounds_of(self, source: str) -> Sequence[Round]:
         """Return every sampling round so far of one source (the scrape or a named probe), oldest first."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from itertools import pairwise
 from typing import Final
 
 from msgspec import structs
@@ -330,8 +331,12 @@ def _impact_may_be_missed(record: Record, window: FaultWindow) -> bool:
         return False
     if finished is None or finished[1].outcome != "completed" or window.revert_intended is None:
         return False
-    changes = record.of(ev.IndicatorChanged)
-    return any(event.state == "bad" and window.intended <= entry.t <= window.revert_intended for entry, event in changes)
+    indicators = record.started.plan.scenario.indicators if record.started is not None else ()
+    return any(
+        before.state != point.state == "bad" and window.intended <= point.end <= window.revert_intended
+        for indicator in indicators
+        for before, point in pairwise(series_of(record, indicator))
+    )
 
 
 def find_lost_effects(record: Record, window: FaultWindow) -> list[tuple[ev.Entry, ev.EffectObserved]]:
