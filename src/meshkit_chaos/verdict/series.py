@@ -5,6 +5,7 @@ Anything that the run did not record is unknown, and raises no error.
 
 from __future__ import annotations
 
+import dataclasses
 import difflib
 import re
 from collections.abc import Iterable, Sequence
@@ -29,6 +30,7 @@ from meshkit_chaos.verdict.journal.record import Record
 from meshkit_chaos.verdict.objectives.estimator import Reading
 
 _MAX_LISTED_VALUES: Final = 3
+_ORIGINAL: Final = "record without excused samples"
 _VALUE: Final = re.compile(r"(?: =|the value) [^ ,]+")
 
 
@@ -40,7 +42,20 @@ def series_of(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...
     return record.cached(repr(indicator), lambda: _compute_series(record, indicator))
 
 
+def with_excused_samples(record: Record, ticks: Iterable[int]) -> Record:
+    """Return a record in which the bad samples at ``ticks`` are unknown. It shares the evaluated queries with ``record``."""
+    changed = dataclasses.replace(record, excused=frozenset(ticks))
+    changed.cached(_ORIGINAL, lambda: _find_original(record) or record)
+    return changed
+
+
+def _find_original(record: Record) -> Record | None:
+    return record.cached(_ORIGINAL, lambda: None)
+
+
 def _compute_series(record: Record, indicator: Indicator) -> tuple[IndicatorPoint, ...]:
+    if (original := _find_original(record)) is not None:
+        return tuple(_mask_if_excused(record, point) for point in series_of(original, indicator))
     tracker = IndicatorTracker(indicator, _collect_probes(record, indicator))
     rounds = record.samples.rounds_of(tracker.source)
     if reason := _describe_unrecorded(record, indicator):

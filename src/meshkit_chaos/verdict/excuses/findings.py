@@ -9,7 +9,6 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
 from itertools import groupby, pairwise
 from typing import Final
 
@@ -27,7 +26,7 @@ from meshkit_chaos.verdict.journal.record import Cause, Record, fault_windows
 from meshkit_chaos.verdict.model import Finding
 from meshkit_chaos.verdict.objectives.invariants import is_good_without_answers
 from meshkit_chaos.verdict.record_prefix import cut_at
-from meshkit_chaos.verdict.series import sampling_interval, series_of
+from meshkit_chaos.verdict.series import sampling_interval, series_of, with_excused_samples
 from meshkit_chaos.verdict.validity.outside_changes import find_replacements
 
 # Detects role handovers that look like outages because Prometheus scrapes the members at different times.
@@ -110,7 +109,7 @@ def excuse_outages(result: Finding, record: Record, objective: Objective, indica
     variants = [removed]
     if result.invariant:  # the samples outside every cause may prove the violation by themselves
         variants.append({point.tick for point in points if _overlapping(used, point.start, point.end)})
-    if not lost or any(evaluate(replace(record, excused=frozenset(ticks))).verdict == "fail" for ticks in variants):
+    if not lost or any(evaluate(with_excused_samples(record, ticks)).verdict == "fail" for ticks in variants):
         return result
     return _excuse(result, used, lost)
 
