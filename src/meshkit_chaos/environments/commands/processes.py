@@ -117,11 +117,15 @@ class MarkedProcess:
 
 
 def _read_proc_file(pid: int | str, name: str) -> bytes:
-    """Read ``/proc/<pid>/<name>``.
+    return read_small_file(f"/proc/{pid}/{name}")
 
-    This runs for every process several times a second, and a file object would double the cost.
+
+def read_small_file(path: str) -> bytes:
+    """Read a file, such as one in ``/proc``. Raises OSError.
+
+    This runs for every process several times a second, and ``Path`` and a file object would triple the cost.
     """
-    descriptor = os.open(f"/proc/{pid}/{name}", os.O_RDONLY)
+    descriptor = os.open(path, os.O_RDONLY)
     try:
         data = b""
         while chunk := os.read(descriptor, 65_536):
@@ -398,7 +402,7 @@ async def hash_new_binaries(pids: Iterable[int]) -> bool:
 
 
 def _binary_version(pid: int) -> tuple[int, int, int, int, int]:
-    stat = Path(f"/proc/{pid}/exe").stat()  # follows the magic link to the open file itself
+    stat = os.stat(f"/proc/{pid}/exe")  # noqa: PTH116  # runs often, and follows the magic link to the open file itself
     return stat.st_dev, stat.st_ino, stat.st_mtime_ns, stat.st_ctime_ns, stat.st_size
 
 

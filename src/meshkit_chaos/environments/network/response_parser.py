@@ -42,6 +42,7 @@ class ResponseParser:
         self._size = self._framing_bytes = 0
         self._in_body = self._complete = False
         self._pieces: list[bytes] = []
+        self.on_body = self._pieces.append  # a page has dozens of chunks, which need no Python code this way
         self._parser = httptools.HttpResponseParser(self)
 
     @property
@@ -52,6 +53,7 @@ class ResponseParser:
         """Parse the next bytes, and return whether the response is complete."""
         self.started = True
         self._framing_bytes += len(data)
+        known = len(self._pieces)
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError as error:
@@ -61,6 +63,11 @@ class ResponseParser:
                 raise BodyTooLarge from None
             else:
                 raise self._invalid(str(error)) from None
+        if len(self._pieces) > known:
+            self._framing_bytes = 0
+            self._size += sum(map(len, self._pieces[known:]))
+        if self._size > self._largest:
+            raise BodyTooLarge
         if not self._complete and self._framing_bytes > _MAX_FRAMING_BYTES:
             raise self._invalid("a header or the size of a chunk does not end")
         if self._complete:
@@ -90,13 +97,6 @@ class ResponseParser:
         if int(length or 0) > self._largest:
             raise BodyTooLarge
         self._in_body, self.reusable = True, self._parser.should_keep_alive()
-
-    def on_body(self, piece: bytes) -> None:
-        self._framing_bytes = 0
-        self._size += len(piece)
-        if self._size > self._largest:
-            raise BodyTooLarge
-        self._pieces.append(piece)
 
     def on_message_complete(self) -> None:
         self._complete = True

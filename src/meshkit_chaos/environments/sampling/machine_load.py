@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from meshkit_chaos.base.clock import Clock
+from meshkit_chaos.environments.commands.processes import read_small_file
 from meshkit_chaos.environments.sampling.ticker import Ticker
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.promql.storage import make_labels
@@ -128,7 +129,7 @@ class LocalMachine:
         return samples, failed
 
     def _read_proc_file(self, name: str) -> str:
-        return (self._proc / name).read_text(encoding="utf-8", errors="replace")
+        return read_small_file(f"{self._proc}/{name}").decode(errors="replace")
 
     def _sample_cpu(self) -> list[Sample]:
         """Return the machine's cumulative busy, idle and stolen CPU seconds."""
@@ -221,10 +222,11 @@ class LocalMachine:
     def _read_cpu_wait(self, pid: int) -> float:
         """Return the seconds that a process's threads have waited for a CPU; 0 if the kernel does not count them."""
         waited = 0
-        for thread in (self._proc / str(pid) / "task").glob("*/schedstat"):
-            with suppress(OSError):  # the thread has just exited
-                waited += int(thread.read_text(encoding="ascii").split()[1])
-                self._counts_waits = True
+        with suppress(OSError):  # the process has just exited
+            for thread in os.listdir(f"{self._proc}/{pid}/task"):  # noqa: PTH208  # runs for every member every second
+                with suppress(OSError):  # the thread has just exited
+                    waited += int(self._read_proc_file(f"{pid}/task/{thread}/schedstat").split()[1])
+                    self._counts_waits = True
         return waited / 10**9
 
     def _read_io_bytes(self, pid: int) -> float:

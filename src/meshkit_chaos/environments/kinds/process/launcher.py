@@ -69,7 +69,7 @@ class LaunchRecords:
     def _read_record(self, member: str) -> list[str]:
         """Return a member's launch digest followed by its session ids, or an empty list if there is no record."""
         try:
-            return (self._folder / member).read_text(encoding="ascii").split()
+            return processes.read_small_file(f"{self._folder}/{member}").decode("ascii").split()
         except OSError:
             return []
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextlib
 import os
 from dataclasses import dataclass
-from pathlib import Path
+
+from meshkit_chaos.environments.commands.processes import read_small_file
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -22,7 +23,7 @@ class MemoryMapping:
 def read_proc_text(pid: int, name: str) -> str:
     """Return the content of ``/proc/<pid>/<name>``, or an empty string if it is unreadable."""
     try:
-        return Path(f"/proc/{pid}/{name}").read_text(encoding="utf-8", errors="replace")
+        return read_small_file(f"/proc/{pid}/{name}").decode(errors="replace")
     except OSError:
         return ""
 
