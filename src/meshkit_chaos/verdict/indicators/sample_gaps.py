@@ -248,7 +248,10 @@ class RangeGaps:
         active_ids = set(map(id, active))
         stays_idle: dict[object, bool] = {}
         fillings = _FilledSeries(list(matches), list(matches), list(matches))
+        only_late = all(gap.delay for source in self._sources.values() for gap in source.since(span[0]))
         for index, match in enumerate(matches):
+            if only_late and id(match) not in active_ids:
+                continue
             shown, series = match
             if (source := self._sources.get(source_of_series(series.labels, self._probes))) is None:
                 continue
