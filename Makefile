@@ -29,7 +29,7 @@ demo: $(VENV)/.lab  ## Inject faults into a real three-member etcd cluster, and 
 test: check quick  ## Lint, type checks and the quick tests.
 
 ci: $(VENV)/.ci check  ## Also a sample of each slow suite.
-	$(MAKE) --jobs 2 --keep-going lab rest
+	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(MAKE) --jobs 3 --keep-going quick lab rest
 	$(MAKE) punctual
 
 nightly:  ## Every slow test, every example of the property tests, and the benchmarks. It takes hours.
@@ -39,11 +39,11 @@ nightly:  ## Every slow test, every example of the property tests, and the bench
 quick: $(VENV)/.dev  ## The fast tests alone.
 	$(BIN)/python -m pytest $(BY_FILE) -m "not slow" $(FILES)
 
-lab: $(VENV)/.ci  ## The part of `ci` that runs real processes.
-	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(PYTEST) -n $(SLOW_WORKERS) --dist worksteal -m "lab and not punctual and $(CHOSEN)"
+lab: $(VENV)/.ci  ## The slow tests of `ci` that run real processes.
+	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(PYTEST) -n $(SLOW_WORKERS) --dist worksteal -m "slow and lab and not punctual and $(CHOSEN)"
 
-rest: $(VENV)/.ci  ## The CPU-bound part of `ci`, at a lower priority.
-	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) nice -n 5 $(PYTEST) $(BY_FILE) -m "not lab and $(CHOSEN)"
+rest: $(VENV)/.ci  ## The other slow tests of `ci`, at a lower priority.
+	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) nice -n 5 $(PYTEST) $(BY_FILE) -m "slow and not lab and $(CHOSEN)"
 
 punctual: $(VENV)/.ci  ## The few tests that need an idle machine.
 	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(PYTEST) -n 2 --dist worksteal -m "punctual and $(CHOSEN)" \
