@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(disks.disks_unavailable_
 KILLED_AT_STEP = """
 import itertools, os, sys
 from pathlib import Path
-from meshkit_chaos.environments.kinds.process import loop_mounted_disk as disks
+from meshkit_chaos.environments.kinds.process import disk as disks
 
 folder, steps = Path(sys.argv[1]), itertools.count()
 

@@ -12,12 +12,11 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
-from importlib import import_module
-from operator import attrgetter
 from pathlib import Path
 
 from meshkit_chaos.base.clock import SystemClock
+from meshkit_chaos.history.opening import open_history_at
+from meshkit_chaos.verdict.results import read_results
 
 
 def write_distinct_results(folder: Path, count: int) -> list[Path]:
@@ -49,19 +48,12 @@ def kill(process: subprocess.Popen[bytes]) -> None:
 
 
 def main(location: str, artifacts: str, threads: str, *outs: str) -> None:
-    try:
-        open_history = partial(import_module("meshkit_chaos.history.opening").open_history_at, create=True)
-        status, results = attrgetter("status"), import_module("meshkit_chaos.verdict.results")
-    except ModuleNotFoundError:  # the first release has different internal names
-        open_history, status = partial(import_module("meshkit_chaos.history.places").open_place, make=True), attrgetter("how")
-        results = import_module("meshkit_chaos.campaign.results")
-
     def import_results(out: str) -> None:
-        with open_history(location, SystemClock(), artifacts=artifacts) as history:
-            sys.stdout.write(status(history.add(Path(out))) + "\n")
+        with open_history_at(location, SystemClock(), artifacts=artifacts, create=True) as history:
+            sys.stdout.write(history.add(Path(out)).status + "\n")
             sys.stdout.flush()
 
-    results.read_results(Path(outs[0]))  # warm up msgspec, which crashes if two threads build its types at once
+    read_results(Path(outs[0]))  # warm up msgspec, which crashes if two threads build its types at once
     with ThreadPoolExecutor(int(threads)) as pool:
         list(pool.map(import_results, outs))
 

@@ -14,9 +14,11 @@ def as_utf8(data: bytes) -> bytes:
     # JSON and YAML (1.2, section 5.2) detect the encoding alike: by a byte order mark, or else by the leading zero bytes.
     encoding = json.detect_encoding(data)
     try:
-        return data if encoding.startswith("utf-8") else data.decode(encoding).encode()
+        converted = data if encoding.startswith("utf-8") else data.decode(encoding).encode()
     except UnicodeError:
         return data
+    # Without a mark, the zero bytes identify an encoding only if the text begins with ASCII.
+    return converted if encoding in ("utf-16", "utf-32") or converted[:1].isascii() else data
 
 
 def plain_utf8(data: bytes) -> bytes:

@@ -56,7 +56,7 @@ def test_unavailable_page_explains_the_fix(client: Client) -> None:
     assert HOSTILE not in answer.text
     main = answer.text.partition("<main")[2].partition("</main>")[0]
     assert "sign-pass" not in main
-    assert client.get("/coverage.html", headers=BROWSER_HEADERS).status == 200
+    assert client.get("/deliveries.html", headers=BROWSER_HEADERS).status == 200
 
 
 def test_non_browser_client_gets_plain_text_error(client: Client, golden) -> None:

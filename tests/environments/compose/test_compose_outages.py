@@ -23,7 +23,8 @@ SINGLE_MEMBER_MESH = MESH.replace("replicas: 3", "replicas: 1") + "accept_risks:
 SINGLE_SERVICE_COMPOSE = f"services:\n  node:{SERVER}    network_mode: bridge\n"
 KERNEL_CHECK_PROGRAM = """
 import asyncio, sys
-from meshkit_chaos.environments.kinds.compose import engine_client, fault_requirements as needs
+from meshkit_chaos.environments.kinds.compose.engine import client as engine_client
+from meshkit_chaos.environments.kinds.compose.faults import requirements as needs
 asyncio.run(needs.find_missing_kernel_features(engine_client.DockerEngine({"DOCKER_HOST": sys.argv[1]}), needs.HELPER_IMAGE))
 """
 

@@ -24,7 +24,7 @@ class _Task:
         self._work = work
         self.error: BaseException | None = None
         self.descriptor: int | None = None
-        self.fiber = greenlet(self._run, getcurrent().parent or getcurrent())
+        self.fiber = greenlet(self._run, getcurrent() if _tasks.get(None) is None else getcurrent().parent)
         self.fiber.gr_context = context = contextvars.copy_context()
         context.run(_tasks.set, siblings)
 
