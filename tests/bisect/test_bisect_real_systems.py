@@ -13,6 +13,7 @@ import signal
 import sys
 import time
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from made_up_repository import MadeUpRepository, election_timeout_header, retry_
 import meshkit_chaos
 from command_stopping import stop_command
 from meshkit_chaos.environments.commands.processes import read_argv
+from meshkit_chaos.verdict.journal.reader import read_record
 
 pytestmark = [pytest.mark.slow, pytest.mark.lab]
 PACKS = Path(meshkit_chaos.__file__).with_name("packs")
@@ -196,4 +198,14 @@ def test_the_planted_commit_is_found(plant: Any, tmp_path: Path) -> None:
     assert plant is not plant_in_two_steps or "Wait longer" in [commit["subject"] for commit in result["steps"]]
     again = repository.result(*shlex.split(result["command"])[1:], "--runs", "1", code=2)
     assert (again["base"]["id"], again["head"]["id"]) == (repository.git("rev-parse", f"{culprit}^"), culprit)
+    assert_nothing_is_left(repository)
+
+
+def test_runs_side_by_side_find_the_planted_commit(tmp_path: Path) -> None:
+    """Some runs begin before the previous one has ended."""
+    repository, culprit, words = plant_in_minimal_history(tmp_path / "mesh")
+    assert get_outcome_and_suspects(repository.result(*BISECT, *words, "--jobs=3")) == ("found", [culprit])
+    records = map(read_record, repository.folder.glob("chaos-bisect/records/*/runs/*/001"))
+    spans = sorted((record.entries[0].t, record.entries[-1].t) for record in records)
+    assert any(later[0] < earlier[1] for earlier, later in pairwise(spans))
     assert_nothing_is_left(repository)

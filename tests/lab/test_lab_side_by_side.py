@@ -3,10 +3,11 @@
 import json
 import os
 import signal
+import subprocess
 from dataclasses import replace
 
 import pytest
-from lab_runs import assert_undone
+from lab_runs import assert_undone, wait_for
 
 from meshkit_chaos.verdict.journal import events as ev
 
@@ -39,4 +40,21 @@ def test_a_killed_runner_does_not_affect_its_neighbour(corner):
     assert short.ended(within=60) == 2
     runs = [(run["scenario"], run["outcome"]) for run in json.loads(short.printed())["runs"]]
     assert runs == [("leader-killed", "completed"), ("leader-paused-long", "crashed")]
+    corner.gone(what="the end")
+
+
+def test_a_ci_job_shares_its_jobs_between_files(corner):
+    """One scenario of each file is in progress, and a signal ends both files with their results."""
+    scenarios = (corner.folder / "chaos-scenarios.yaml").read_text()
+    (corner.folder / "more.yaml").write_text(scenarios.replace("leader-killed-long", "other"))
+    (corner.folder / "chaos-project.yaml").write_text("version: 1\nscenarios: [chaos-scenarios.yaml, more.yaml]\njobs: 2\n")
+    for words in ("init -q -b main", "add .", "-c user.name=a -c user.email=a@example commit -qm a"):
+        subprocess.run(["git", *words.split()], cwd=corner.folder, check=True)
+    job = corner.start("ci", "run", "--trusted-branch=main", "--scenarios=leader-killed-long other")
+    wait_for(lambda: job.said().count(" inject ") == 2, within=60, what=job.said)
+    assert " revert " not in job.said()
+    job.strike(signal.SIGTERM)
+    assert job.ended() == 2
+    verdicts = [json.loads(file.read_text()) for file in corner.folder.glob("chaos-results/*/verdict.json")]
+    assert [run["outcome"] for verdict in verdicts for run in verdict["runs"]] == ["aborted", "aborted"]
     corner.gone(what="the end")
