@@ -13,6 +13,7 @@ from meshkit_chaos.dashboard.live_sources import LiveSources, build_sources, fin
 from meshkit_chaos.dashboard.monitoring.feeds import StatusFeeds
 from meshkit_chaos.dashboard.router import Site
 from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.history.views.renames import current_ids, without_renames
 
 SHADOW = 'requirements: [{id: first, scenarios: [s0]}, {id: others, scenarios: ["*"], mode: shadow}]\n'
 OPTIONS = {"policy_ref": "origin/main", "overrides_ref": "origin/main", "overrides": None, "log": None, "compare": ""}
@@ -56,12 +57,15 @@ class WatchedRepository(Repository):
                 self.compare(live.current())
 
     def compare(self, sources):
-        site = Site(sources)
+        site, renamed = Site(sources), current_ids(without_renames(sources.reader).known())
         sections = dict(SECTION.findall(site.page("index.html")))
-        clean = [result for result in self.life.results if not result.edited]
+        # The model slows a cluster by editing its file, and the pages skip a commit that has only such runs.
+        clean = [result for result in self.life.results if not result.edited and result.took == FAST]
         for branch, commit in {self.life.commits[result.commit].branch: result.commit for result in clean}.items():
             options = ["--subject", f"commit={commit}", "--subject", f"branch={branch}", "--format", "json"]
             decision = json.loads(self.tool("gate", "check", *REFS, *options)[1])
+            for item in decision["items"]:  # the pages use a scenario's current id, on every branch
+                item["scenario"] = renamed.get(item["scenario"], item["scenario"])
             assert "topic" not in sections
             assert f"{'You can' if decision['open'] else 'Do not'} release {commit[:7]} on {branch}" in sections[branch], branch
             self.compare_rows(site, StatusFeeds(sources), sections[branch], branch, decision)
@@ -82,7 +86,7 @@ class WatchedRepository(Repository):
             if page := site.page(f"scenario/{item['scenario']}.html"):
                 own = read_row(page.partition(f'data-answer="{branch}"')[2], item["scenario"])
                 assert own.replace("../", "").partition("</dl>")[0] == row.partition("</dl>")[0]
-            if item["verdict"] == "fail":
+            if item["verdict"] == "fail" and "under the id" not in item["sentence"]:  # the history may not know that rename
                 measured, limit = map(float, re.search(r"<strong>([\d.]+).*?limit ([\d.]+)", row).groups())
                 assert measured > limit, (item, row)
             if branch == "main" and item["scenario"] in feeds.metrics():
@@ -91,7 +95,7 @@ class WatchedRepository(Repository):
                 self.check_last_good(item, good["subject"]["commit"])
             if item["code"] == "waived" and item["verdict"] == "fail":
                 assert ">overridden<" in site.page("grid.html")
-                assert "in use until" in site.page(f"invocation/{item['evidence']}.html")
+                assert "in use until" in site.page(f"invocation/{item['invocation'] or item['evidence']}.html")
 
     def check_last_good(self, item, commit):
         """The last good commit never failed in the cluster for which it is named."""

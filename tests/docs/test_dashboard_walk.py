@@ -118,7 +118,7 @@ def test_the_grid_marks_gaps_flakes_and_what_was_waived(site: Path) -> None:
     text = read_page_text(site, urls.GRID)
     assert "did not run" in text
     assert "flaky" in text
-    assert text.count("waived") >= 1
+    assert text.count("overridden") >= 1
 
 
 def test_the_override_is_in_the_log_and_on_the_gates_page(folder: Path, site: Path) -> None:
