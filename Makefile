@@ -8,7 +8,7 @@ SLOW_WORKERS ?= 4
 # what `ci` runs of the slow suites: see tests/ci_selection.py and tests/thoroughness.py
 CHOSEN ?= not nightly
 EXAMPLES ?= sample
-# the test files that `quick` and `golden` run; all by default
+# the test files that `quick`, `golden` and `guest` run; all by default
 FILES ?=
 BIN := $(VENV)/bin
 # most of what the tools bring is never imported, and the rest is compiled when it is
@@ -20,7 +20,7 @@ BY_FILE := -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 # images of containers often forbid it; every process of the tests would then compile all that it imports
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo test ci nightly quick lab rest punctual check bench docs site golden lock clean
+.PHONY: demo test ci nightly quick lab rest punctual guest check bench docs site golden lock clean
 .DELETE_ON_ERROR:
 
 demo: $(VENV)/.lab  ## Inject faults into a real three-member etcd cluster, and write a report.
@@ -32,9 +32,10 @@ ci: $(VENV)/.ci check  ## Also a sample of each slow suite.
 	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(MAKE) --jobs 3 --keep-going quick lab rest
 	$(MAKE) punctual
 
-nightly:  ## Every slow test, every example of the property tests, and the benchmarks. It takes hours.
+nightly:  ## Every slow test, every example of the property tests, the benchmarks and the guest's tests. It takes hours.
 	$(MAKE) ci CHOSEN="(nightly or not nightly)" EXAMPLES=all
 	$(MAKE) bench
+	$(MAKE) guest
 
 quick: $(VENV)/.dev  ## The fast tests alone.
 	$(BIN)/python -m pytest $(BY_FILE) -m "not slow" $(FILES)
@@ -48,6 +49,9 @@ rest: $(VENV)/.ci  ## The other slow tests of `ci`, at a lower priority.
 punctual: $(VENV)/.ci  ## The few tests that need an idle machine.
 	MESHKIT_CHAOS_THOROUGH=$(EXAMPLES) $(PYTEST) -n 2 --dist worksteal -m "punctual and $(CHOSEN)" \
 		$$(grep -rl --include='test_*.py' mark.punctual tests)
+
+guest: $(VENV)/.dev  ## The tests that need systemd, cgroup v2 or netem, in a virtual machine. Needs root and Debian.
+	VENV=$(VENV) .ci/guest $(FILES)
 
 check: $(VENV)/.dev  ## Formatting, lint, types, import contract.
 	$(BIN)/ruff format --check .

@@ -18,8 +18,8 @@ markdown_extensions:
 nav:
   - Get started: [index.md, tutorial.md, troubleshooting.md]
   - Describe your system: [environments.md, compose-quickstart.md, containers.md, kubernetes.md, binaries.md]
-  - Write experiments: [scenarios.md, faults.md, network.md, upgrades.md]
-  - Measure: [measuring.md, queries.md, prometheus.md, consistency.md, verdicts.md]
+  - Write experiments: [scenarios.md, faults.md, network.md, request-faults.md, upgrades.md]
+  - Measure: [measuring.md, queries.md, prometheus.md, consistency.md, request-load.md, verdicts.md]
   - Automate: [project-file.md, ci.md, ci-azure.md, ci-gitlab.md, ci-other.md, ci-jobs.md, ci-check.md, gate.md, history.md, operating.md]
   - Follow up: [notifications.md, channels.md, dashboard.md, bisect.md]
   - Use it from Python: [python-api.md, plugins.md]
@@ -40,4 +40,5 @@ nav:
       - reference/release-comparison.md
       - reference/notification-rules.md
       - reference/journal.md
+      - reference/python.md
   - Background: [glossary.md, accuracy.md, design-choices.md, compatibility.md]

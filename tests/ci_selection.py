@@ -1,4 +1,4 @@
-"""Which slow tests CI runs, and which tests it may retry. ``make nightly`` runs everything."""
+"""Which cases ``make test`` and CI run, and which tests CI may retry. ``make nightly`` runs everything."""
 
 from __future__ import annotations
 
@@ -16,12 +16,13 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "bisect/test_bisect_pipelines.py::test_regressing_pull_request_fails_and_gets_a_comment": 0,
     "bisect/test_bisect_real_systems.py::test_repeatedly_killed_search_still_finishes": 0,
     "bisect/test_bisect_search.py::test_answers_given_with_95_percent_are_right_that_often": 1,
-    "ci/pipelines/test_azure_pipelines.py::test_environment_parameter_replaces_that_of_the_cluster": 1,
+    "ci/pipelines/test_azure_pipelines.py::test_environment_parameter_replaces_that_of_the_cluster": 0,
     "ci/pipelines/test_azure_pipelines.py::test_nightly_run_opens_gate_only_for_its_commit": 0,
     "ci/pipelines/test_azure_pipelines.py::test_override_opens_gate_only_if_another_person_approved": 0,
     "ci/pipelines/test_azure_pipelines.py::test_rerun_publishes_again_but_failure_still_blocks": 0,
+    "ci/pipelines/test_azure_pipelines.py::test_the_night_after_a_fix_runs_the_series_unless_its_first_job_fails": 0,
     "ci/pipelines/test_gated_release.py::test_green_night_red_night_blocked_release_override_and_release": ("git",),
-    "ci/pipelines/test_gated_release.py::test_the_build_input_alone_opens_the_gate": 1,
+    "ci/pipelines/test_gated_release.py::test_the_build_input_alone_opens_the_gate": 0,
     "ci/pipelines/test_github_workflows.py::test_a_nightly_builds_its_native_binaries_and_runs_exactly_those": 0,
     "ci/pipelines/test_github_workflows.py::test_composite_action_runs_in_user_workflow": ("3/3-failure",),
     "ci/pipelines/test_gitlab_pipelines.py::test_each_job_recovers_with_its_own_installation_and_removes_it": 1,
@@ -36,10 +37,16 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "ci/pipelines/test_pipeline_check_repository.py::test_unsupported_edit_is_named": 4,
     "ci/pipelines/test_pipelines_cluster_matrix.py::test_nightly_run_of_two_clusters_on_azure": 0,
     "ci/pipelines/test_pipelines_cluster_matrix.py::test_nightly_run_of_two_clusters_on_github": 0,
+    "ci/test_ci_announcements.py::test_a_history_on_a_server_stores_announcements": 1,
+    "ci/test_ci_announcements.py::test_only_the_announced_run_may_have_a_slower_clock": 1,
     "ci/test_ci_run_job.py::test_the_printed_command_repeats_the_run": 1,
     "ci/test_ci_trusted_jobs.py::test_attempts_of_one_pipeline_run_are_no_renewals": 0,
     "ci/test_ci_trusted_jobs.py::test_head_in_the_workflow_input_is_the_pipelines_commit": 1,
     "ci/test_ci_trusted_jobs.py::test_the_results_for_bisect_include_the_last_pass": 1,
+    "ci/test_gate_baselines.py::test_later_releases_are_no_baseline": 1,
+    "ci/test_gate_override_advice.py::test_an_override_does_not_cover_an_unmeasured_result_elsewhere": 2,
+    "ci/test_gate_override_advice.py::test_an_override_releases_a_build_whose_repeats_were_cut_short": 1,
+    "ci/test_history_damage.py::test_failure_that_arrives_damaged_still_blocks": 4,
     "ci/test_project_summary.py::test_a_lost_job_is_no_previous_pass": 1,
     "ci/test_project_summary.py::test_no_recovery_is_reported_while_the_failing_environment_is_missing": 0,
     "cli/test_cli_new.py::test_generated_tests_define_custom_metrics": 1,
@@ -49,8 +56,9 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "dashboard/server/test_dashboard_concurrency.py::test_no_reader_meets_an_error_while_others_write": 1,
     "dashboard/server/test_dashboard_schemathesis.py::test_generated_requests_do_not_break_the_api": 0,
     "dashboard/test_dashboard_browser.py::test_every_page_renders_cleanly_in_a_browser": 6,
-    "dashboard/test_dashboard_browser_interaction.py::test_everything_is_reached_by_tab": 3,
+    "dashboard/test_dashboard_browser_interaction.py::test_everything_is_reached_by_tab": 1,
     "dashboard/test_dashboard_browser_interaction.py::test_forced_colours_and_reduced_motion_are_supported": 2,
+    "dashboard/test_dashboard_browser_interaction.py::test_print_layout_shows_only_content": 1,
     "docs/test_docs_run.py::test_documented_lab_commands_print_documented_output": ("docs/tutorial.md",),
     "environments/binaries/test_native_corpus.py::test_embedded_interpreter_is_its_own_class": 0,
     "environments/binaries/test_native_corpus.py::test_macos_program_is_recognised_and_rejected_on_linux": 0,
@@ -58,7 +66,7 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "environments/compose/test_compose_conformance.py::test_faults_pass_conformance_checks_on_containers": 1,
     "environments/compose/test_compose_crashes.py::test_deployed_project_is_removed_after_any_kill": 1,
     "environments/compose/test_compose_crashes.py::test_running_project_is_restored_after_any_kill": 0,
-    "environments/compose/test_compose_crashing_clients.py::test_a_client_at_the_servers_address_is_left_alone": ("own",),
+    "environments/compose/test_compose_crashing_clients.py::test_a_client_at_the_servers_address_is_left_alone": 0,
     "environments/compose/test_compose_etcd.py::test_member_leaves_and_rejoins_with_a_new_container": 0,
     "environments/compose/test_compose_etcd.py::test_metrics_come_from_the_projects_own_prometheus": 0,
     "environments/compose/test_compose_files.py::test_engine_behind_ssh_works": 0,
@@ -96,18 +104,10 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
     "lab/test_lab_http3.py::test_http3_falls_back_while_udp_is_blocked": 0,
     "lab/test_lab_lease.py::test_spread_injections_find_what_a_fixed_offset_misses": 0,
     "lab/test_lab_meshkit.py::test_bug_fails_a_blocking_objective": ("late-step-down",),
-    "lab/test_lab_meshkit.py::test_healthy_stand_in_meets_its_blocking_objectives": (
-        "leader-frozen",
-        "clock-behind",
-        "upgrade",
-        "mesh-split",
-    ),
+    "lab/test_lab_meshkit.py::test_healthy_stand_in_meets_its_blocking_objectives": ("leader-frozen", "mesh-split"),
     "lab/test_lab_meshkit_nightly.py::test_failure_blocks_releases_until_it_is_fixed": 0,
     "lab/test_lab_network.py::test_two_concurrent_networks_do_not_interfere": 0,
-    "lab/test_lab_packs.py::test_the_gate_opens_for_the_healthy_system_and_closes_for_a_broken_one": (
-        "etcd-few",
-        "meshkit-few",
-    ),
+    "lab/test_lab_packs.py::test_the_gate_opens_for_the_healthy_system_and_closes_for_a_broken_one": ("meshkit-few",),
     "lab/test_lab_persistent_environment.py::test_runs_are_rejected_until_recover_if_both_are_dead": ("leader-killed-long",),
     "lab/test_lab_shrink.py::test_shrink_reduces_the_scenario_to_the_leader_kill": 0,
     "lab/test_lab_storm.py::test_disrupted_run_leaves_nothing_and_never_falsely_passes": 2,
@@ -137,6 +137,36 @@ SAMPLES: dict[str, int | tuple[str, ...]] = {
 }
 """For each test, the number of evenly spaced cases that CI runs, or their ids."""
 
+QUICK_SAMPLES = {
+    "api/test_api_manual.py::test_the_example_passes": 1,
+    "authoring/test_cli_init_from_compose.py::test_members_ports_and_jobs_are_found": 4,
+    "bisect/test_bisect_checkout_without_credentials.py::test_nested_submodules_are_found_by_name": 1,
+    "ci/test_ci_given_build.py::test_the_build_alone_opens_the_gate": 1,
+    "ci/test_ci_series.py::test_a_damaged_file_or_one_for_another_commit_skips_the_series": 1,
+    "ci/test_ci_series.py::test_a_series_fits_into_the_time_limit": 2,
+    "ci/test_ci_series.py::test_one_nightly_run_after_a_fix_opens_the_gate": 1,
+    "ci/test_ci_series.py::test_the_file_can_only_repeat_what_has_passed": 3,
+    "ci/test_pipeline_upgrades.py::test_an_index_from_an_earlier_version_is_not_damaged": 1,
+    "cli/test_cli_conventions.py::test_bash_completes_commands_and_options": 1,
+    "cli/test_cli_input_quirks.py::test_every_encoding_gives_the_same_plan": 2,
+    "cli/test_cli_input_quirks.py::test_new_writes_the_first_scenario": 1,
+    "conformance/test_fault_matrix.py::test_fault_combinations_on_the_simulated_mesh": 2,
+    "dashboard/test_dashboard_export_bounds.py::test_pages_work_without_evidence": 1,
+    "history/test_history_git_transfer.py::test_unread_files_are_downloaded_only_as_a_fallback": 1,
+    "history/test_history_values.py::test_another_seed_is_no_changed_setting": 1,
+    "history/test_history_worktrees.py::test_results_outlive_the_worktree": 1,
+    "meta/test_extension_points.py::test_every_platform_honours_or_rejects_an_option": 5,
+    "notify/test_notify_damaged_history.py::test_damage_is_reported_with_its_remedy": 2,
+    "notify/test_notify_failing_clusters.py::test_jobs_share_one_update": 2,
+    "notify/test_notify_in_a_repository.py::test_an_older_build_is_reproduced_with_the_newer_scenario": 1,
+    "notify/test_notify_missing_jobs.py::test_the_tested_commit_defines_the_jobs": 3,
+    "notify/test_success_responses.py::test_an_expired_jira_token_is_a_permanent_failure": 3,
+    "packs/test_meshkit_stand_in.py::test_fence_tokens_grow_unless_a_bug_is_enabled": 1,
+    "run/calibration/test_calibrate.py::test_each_indicator_gets_its_own_result": 5,
+    "scenario/test_hints_followed.py::test_following_the_hints_fixes_the_file": 40,
+}
+"""For each table of similar, expensive cases, the number that ``make test`` runs. CI runs the others as slow tests."""
+
 ONE_CASE = (
     "api/test_api_rollback.py",
     "environments/compose/",
@@ -153,8 +183,10 @@ ONE_TEST_IN = {
     "ci/pipelines/test_pipeline_check_repository.py": 2,
     "ci/test_ci_run_job.py": 2,
     "ci/test_ci_trusted_jobs.py": 3,
+    "ci/test_gate_across_environments.py": 2,
     "cli/test_cli_new.py": 2,
     "cli/test_cli_shrink.py": 2,
+    "dashboard/test_dashboard_answers_in_browser.py": 2,
     "environments/compose/test_compose_": 2,
     "history/test_history_partial_pull.py": 2,
     "history/test_history_projects.py": 3,
@@ -216,7 +248,7 @@ TIMED = (
 
 
 def mark(items: Sequence[pytest.Item]) -> None:
-    """Add the markers ``nightly`` and ``timed``."""
+    """Add the markers ``slow``, ``nightly`` and ``timed``."""
     cases: dict[str, list[pytest.Item]] = defaultdict(list)
     for item in items:
         if not item.path.is_relative_to(TESTS):
@@ -228,6 +260,10 @@ def mark(items: Sequence[pytest.Item]) -> None:
     for name, all_cases in cases.items():
         for item in _omitted_cases(name, all_cases):
             item.add_marker(pytest.mark.nightly)
+        if name in QUICK_SAMPLES:
+            quick = [case for case in all_cases if not (case.get_closest_marker("slow") or case.get_closest_marker("nightly"))]
+            for item in _cases_outside_sample(quick, QUICK_SAMPLES[name]):
+                item.add_marker(pytest.mark.slow)
     for item in items:
         if item.get_closest_marker("nightly"):
             item.add_marker(pytest.mark.slow)

@@ -63,7 +63,7 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Generator[None, o
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Add the ``nightly``, ``timed`` and ``golden`` markers before ``-m`` selects tests by marker."""
+    """Add the ``slow``, ``nightly``, ``timed`` and ``golden`` markers before ``-m`` selects tests by marker."""
     ci_selection.mark(items)
     for item in items:
         if "golden" in getattr(item, "fixturenames", ()) or hasattr(getattr(item, "module", None), "check_golden"):

@@ -42,4 +42,6 @@ jobs:
           python-version: "3.11"
       # A test is skipped if its server is missing. .ci/run lists the packages for all of them.
       - run: sudo apt-get update && sudo apt-get install -y prometheus prometheus-alertmanager postgresql redis-sentinel faketime
-      - run: make nightly
+      - run: make .venv/.ci && PATH="$PATH:$CONDA/bin" .ci/programs .venv --nightly
+      # `make nightly` without the virtual machine, which needs root and Debian
+      - run: make ci CHOSEN="(nightly or not nightly)" EXAMPLES=all && make bench

@@ -41,15 +41,16 @@ def test_a_run_agrees_with_the_command(file, verdict, code):
 
 def test_a_what_if_is_marked_and_not_stored():
     """Stricter thresholds fail the recorded run as a what-if, without changing its stored verdict."""
-    passed = api.run(out="out")
+    assert command(["run", "--out", "out"]) == 0
+    stored = Path("out/verdict.json").read_text()
     result = api.evaluate("out", file="strict.yaml")
     assert (result.verdict, result.data["what_if"], result.report) == ("fail", True, None)
-    assert json.loads(Path("out/verdict.json").read_text()) == passed.data
+    assert Path("out/verdict.json").read_text() == stored
 
 
 def test_a_what_if_with_an_unrelated_file_is_rejected():
     """A pass under the recorded thresholds would read as a pass under those of the file."""
-    api.run(out="out")
+    assert command(["run", "--out", "out"]) == 0
     Path("renamed.yaml").write_text(Path("strict.yaml").read_text().replace("leader-killed", "leader-crashed"))
     with pytest.raises(api.ChaosError, match="has none of the scenarios that were run"):
         api.evaluate("out", file="renamed.yaml")
@@ -97,8 +98,9 @@ def test_an_argument_of_the_wrong_type_is_a_usage_error(options):
 
 def test_the_directory_of_one_run_is_not_reported_as_damaged():
     """The record is intact, so the error is about the argument."""
+    assert command(["run", "--out", "out"]) == 0
     with pytest.raises(api.UsageError):
-        api.evaluate(next(api.run().directory.rglob("journal.jsonl")).parent)
+        api.evaluate(next(Path("out").rglob("journal.jsonl")).parent)
 
 
 def test_a_run_that_is_cancelled_before_it_starts_does_not_pass():
@@ -136,8 +138,9 @@ def test_the_gate_agrees_with_the_command(file, code):
     Path("chaos-gate.yaml").write_text(
         "version: 1\nmatch: commit\nsimulated: accepted\nrequirements: [{id: all, scenarios: ['*']}]"
     )
-    result = api.run(file=file or "chaos-scenarios.yaml", subject={"commit": "9fceb02d" if file else "0badc0de"})
-    assert command(["history", "import", str(result.directory)]) == 0
+    commit = "9fceb02d" if file else "0badc0de"
+    command(["run", "--file", file or "chaos-scenarios.yaml", "--subject", f"commit={commit}", "--out", "out"])
+    assert command(["history", "import", "out"]) == 0
     decision = api.check_gate({"commit": "9fceb02d"})
     assert decision.exit_code == code == command(["gate", "check", "--subject", "commit=9fceb02d"])
     assert bool(decision) == decision.data["open"] == (not any(check.blocks for check in decision.checks)) == (code == 0)

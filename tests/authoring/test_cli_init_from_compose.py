@@ -8,6 +8,7 @@ import shutil
 from pathlib import Path
 
 import pytest
+import yaml
 from in_process_cli import command
 
 from meshkit_chaos.environments.kinds.compose.driver import _dry_run_state
@@ -127,6 +128,46 @@ def test_members_ports_and_jobs_are_found(case: str) -> None:
     assert "0 errors, 0 warnings" in linted.err, linted.out
 
 
+WEB, DB = {"image": "shop:1", "expose": [8000]}, {"image": "postgres:15"}
+PROXY = {"image": "nginx:alpine", "ports": ["8080:80"]}
+NO_PORT = {"image": "shop:1"}
+PROJECTS = {
+    "web-database-proxy": ({"web": WEB, "db": DB, "front": PROXY}, "web:8000", "db:5432", ""),
+    "worker": ({"web": WEB, "jobs": NO_PORT, "api": WEB | {"image": "api"}}, "api:8000 web:8000", "", "jobs"),
+    "unrelated-stores": ({"web": WEB} | several("r", 2, "redis:7"), "web:8000", "r1:6379 r2:6379", ""),
+    "only-cluster": ({"web": WEB, "db": DB} | several("e", 2, "etcd"), "e1:2379 e2:2379", "db:5432", ""),
+    "both-replicated": (
+        {"web": WEB | {"scale": 2}, "m": {"image": "mongo:7", "scale": 2}},
+        "web-1:8000 web-2:8000",
+        "m-1:27017 m-2:27017",
+        "",
+    ),
+    "database-alone": ({"pg": DB | {"environment": {"PGPORT": 5433}}, "look": WEB | {"image": "adminer"}}, "pg:5433", "", ""),
+    "seed-job": ({"web": WEB, "fill": {"image": "mongo", "command": "mongoimport a.json"}}, "web:8000", "", ""),
+    "port-in-proxy": ({"app": NO_PORT, "front": PROXY | {"environment": {"TO": "http://app:81/"}}}, "app:81", "", ""),
+    "password-is-no-port": (
+        {"app": NO_PORT, "db": DB | {"environment": {"URL": "postgres://app:1234@db"}}, "front": PROXY},
+        "front:80",
+        "db:5432",
+        "app",
+    ),
+    "project-named-after-its-store": ({"web": {"build": "./shop-postgres", "expose": [80]}, "db": DB}, "web:80", "db:5432", ""),
+    "too-many-stores": ({"web": WEB | {"scale": 2}, "m": {"image": "mongo", "scale": 21}}, "web-1:8000 web-2:8000", "", ""),
+}
+
+
+@pytest.mark.parametrize("case", PROJECTS)
+def test_ordinary_projects_are_sorted(case: str) -> None:
+    """Stores are dependencies unless they are the only cluster, and a service without a port only gets a note."""
+    services, members, dependencies, unclear = PROJECTS[case]
+    made = init(services, "--format=json").data
+    assert [f"{one['name']}:{one['ports']['main']}" for one in made["members"]] == members.split()
+    written = yaml.safe_load(Path("chaos/chaos-environment.yaml").read_text()).get("dependencies", ())
+    assert [f"{one['name']}:{one['ports']['main']}" for one in written] == dependencies.split()
+    assert [note.split()[0] for note in made["notes"] if "expose" in note] == unclear.split()
+    assert "0 errors, 0 warnings" in command("lint", *made["files"]).err
+
+
 def test_pack_is_adapted_to_the_size_and_timeout() -> None:
     """The fault still outlasts the longer limit, so that the restart cannot cause a pass."""
     init(SENTINEL, "--mesh=redis-sentinel")
@@ -168,6 +209,7 @@ def test_profiles_and_chosen_members_are_recorded(monkeypatch: pytest.MonkeyPatc
         ({"a": {"image": "${NOT_SET}"}}, "", "set NOT_SET"),
         ({"a": {"image": "x", "profiles": ["ha"]}}, "", "COMPOSE_PROFILES"),
         ({"a": {"image": "x"}}, "", "expose"),
+        ({"a": {"image": "x"}, "b": WEB}, "--member=a", "expose"),
         ({"a_1": {"image": "x"}, "a": {"image": "x", "scale": 2}}, "", "rename"),
         (CLUSTER, "--mesh=etcd", "--member"),
         (CLUSTER, "--mesh=redis-sentinel", "omit --mesh"),

@@ -196,4 +196,64 @@ def test_the_namespace_defaults_to_that_of_the_context(tmp_path: Path, monkeypat
 def test_the_service_scenario_runs_no_pre_stop_sleep(tmp_path: Path, replicas: int, hook: dict, fault: str) -> None:
     """The kubelet runs a sleep hook when a killed container is held down."""
     _, draft = generate(tmp_path, workload(WEB | {"lifecycle": {"preStop": hook}}, replicas=replicas), service("front"))
-    assert yaml.safe_load(draft.files[SCENARIOS])["scenarios"][-1]["steps"][0]["fault"] == fault
+    assert yaml.safe_load(draft.files[SCENARIOS])["scenarios"][1]["steps"][0]["fault"] == fault
+
+
+@pytest.mark.parametrize("ports", [[{"containerPort": 8080}], []], ids=["declared", "undeclared"])
+def test_the_member_is_the_container_behind_the_service(tmp_path: Path, ports: list[dict]) -> None:
+    """A sidecar is listed first, and has a Service for its metrics."""
+    front, metrics = service("front"), service("web-metrics")
+    front["spec"]["ports"], metrics["spec"]["ports"] = [{"port": 80, "targetPort": 8080}], [{"port": 2020}]
+    web = workload({"name": "logs", "ports": [{"containerPort": 2020}]}, {"name": "admin", "ports": ports})
+    environment, draft = generate(tmp_path, web, front, metrics)
+    assert (environment["members"]["container"], environment["ports"]) == ("admin", {"main": 8080})
+    assert "front.shop.svc:80" in draft.files[SCENARIOS]
+
+
+@pytest.mark.parametrize(
+    ("replicas", "strategy", "served", "radius", "tolerated"),
+    [
+        (8, "RollingUpdate", True, 2, ["0s", "0s"]),
+        (3, "Recreate", True, 3, ["0s", "0s"]),
+        (1, "RollingUpdate", True, 1, ["0s", "70s"]),
+        (2, "RollingUpdate", False, 1, ["140s", "70s"]),
+    ],
+)
+def test_a_deployment_is_rolled_out_and_drained(
+    tmp_path: Path, replicas: int, strategy: str, served: bool, radius: int, tolerated: list[str]
+) -> None:
+    """The blast radius allows for the strategy and for pods that share a node. A StatefulSet gets neither scenario."""
+    web = workload(WEB | {"readinessProbe": HTTP}, replicas=replicas)
+    web["spec"]["strategy"] = {"type": strategy}
+    _, draft = generate(tmp_path, web, *[service("front")] * served)
+    added = yaml.safe_load(draft.files[SCENARIOS])["scenarios"][-2:]
+    assert [one["steps"][0]["fault"] for one in added] == ["rollout", "drain-node"]
+    assert [one["blast_radius"]["members"] for one in added] == [radius, replicas]
+    indicator = "service-up" if served else "all-up"
+    lossless = {"serve": "web-traffic", "failed": 0}
+    expected = [lossless if limit == "0s" else {"always": indicator, "tolerate": limit} for limit in tolerated]
+    assert [one["objectives"] for one in added] == [[objective] for objective in expected]
+    assert "--allow" not in first_command(draft)
+    assert "--allow" not in generate(tmp_path, web | {"kind": "StatefulSet"})[1].files[SCENARIOS]
+
+
+@pytest.mark.parametrize(("kind", "requests"), [("grpc", [{"address": "front.shop.svc:80"}]), ("tcpSocket", [])])
+def test_a_load_needs_a_readiness_probe_with_a_response(tmp_path: Path, kind: str, requests: list[dict]) -> None:
+    """A Deployment whose probe only connects keeps the probe through its Service."""
+    front = service("front")
+    front["spec"]["ports"] = [{"port": 80, "targetPort": 8080}]
+    container = {"name": "web", "ports": [{"containerPort": 8080}], "readinessProbe": {kind: {"port": 8080}}}
+    file = yaml.safe_load(generate(tmp_path, workload(container), front)[1].files[SCENARIOS])
+    assert [load["grpc"] for load in file.get("workloads", {}).values()] == requests
+    assert ("serve" in file["scenarios"][-2]["objectives"][0]) == bool(requests)
+
+
+def test_several_workloads_are_sorted(tmp_path: Path) -> None:
+    """A database is a dependency, a worker without a port is left out, and each remaining Deployment is rolled out."""
+    others = {"db": {"name": "main", "image": "postgres:16"}, "worker": {"name": "jobs"}, "api": WEB}
+    named = [workload(spec, replicas=1) | {"metadata": {"name": name}} for name, spec in others.items()]
+    environment, draft = generate(tmp_path, *named, workload(WEB), service("front"))
+    assert [one["deployment"] for one in environment["members"]] == ["api", "web"]
+    assert environment["dependencies"] == [{"name": "db", "deployment": "db"}]
+    assert any("deployment/worker" in note for note in draft.notes)
+    assert {"api-rollout", "web-rollout"} < {one["id"] for one in yaml.safe_load(draft.files[SCENARIOS])["scenarios"]}

@@ -98,12 +98,14 @@ def test_the_printed_command_repeats_the_run(team, monkeypatch):
     team.add_settings("control: true")
     monkeypatch.setenv("MESHKIT_CHAOS_ALLOW_WRITES", "1")
     monkeypatch.setenv("MESHKIT_CHAOS_ALLOW_CORDON", "1")
+    monkeypatch.setenv("MESHKIT_CHAOS_ALLOW_LOAD", "1")
     assert team.ci("run", "--shard=1/2", "--repeat=2") == 0, team.log
     monkeypatch.delenv("MESHKIT_CHAOS_ALLOW_WRITES")
     monkeypatch.delenv("MESHKIT_CHAOS_ALLOW_CORDON")
+    monkeypatch.delenv("MESHKIT_CHAOS_ALLOW_LOAD")
     assert run([*team.result["steps"][0]["command"], "--out=chaos-results/again"]) == 0
     again, job = (read_invocation_log(log.parent)[0] for log in sorted(Path("chaos-results").glob("*/invocation.jsonl")))
-    assert {"--allow-writes", "--allow-cordon"} <= set(job.options)
+    assert {"--allow-writes", "--allow-cordon", "--allow-load"} <= set(job.options)
     assert structs.replace(again, invocation=job.invocation, wall_ns=job.wall_ns, out=job.out) == job
 
 

@@ -7,12 +7,21 @@ import shutil
 from pathlib import Path
 
 import pytest
+from in_process_cli import sample_sparsely
 from team_repository import job_results
 
 from meshkit_chaos.ci.jobs import run as run_job
 from meshkit_chaos.ci.jobs.series import SERIES
 
 FIX = ("simulated-mesh.yaml", "election: 5600ms", "election: 1400ms")
+
+
+@pytest.fixture
+def team(team):
+    """These tests make many runs, and none of their recovery times is close to a limit."""
+    sample_sparsely()
+    team.push()
+    return team
 
 
 def fail_and_fix(team, *words):
@@ -138,3 +147,11 @@ def test_a_damaged_file_or_one_for_another_commit_skips_the_series(team, content
         SERIES.write_bytes(content)
     assert (team.ci("run"), len(all_runs())) == (0, 1)
     assert str(SERIES) in team.log
+
+
+def test_a_series_that_two_requirements_need_is_logged_once(team):
+    """The same runs serve both requirements."""
+    team.edit("chaos-gate.yaml", "requirements:\n", "requirements:\n  - {id: failover, scenarios: [leader-killed]}\n")
+    fail_and_fix(team)
+    start_night(team)
+    assert team.log.count("more passing runs") == 1, team.log

@@ -197,13 +197,12 @@ def test_the_subject_can_name_a_branch_that_is_not_checked_out(team):
         "--history=chaos-history",
         "--subject=tag=v1",
         "--history=git:origin#main",
-        "--digest=" + "a" * 64,
         OVERRIDE[0],
         OVERRIDE[3],
     ],
 )
 def test_gate_rejects_options_that_it_could_not_honour(team, option):
-    """A history inside the checkout is lost, `match: commit` checks no digest, and an override needs all its inputs."""
+    """A history inside the checkout is lost, and an override needs all its inputs."""
     assert team.ci("gate", option) == 4
 
 

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 
 import pytest
 from in_process_cli import command
+from jsonschema import Draft7Validator
 
+from meshkit_chaos.authoring.packs import list_packs
 from meshkit_chaos.cli.start import init
+from meshkit_chaos.scenario.project.editor import read_keys
 
 FILES = [
     "README.md",
@@ -29,7 +33,7 @@ def own_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def list_file_names(folder: Path) -> list[str]:
-    return sorted(path.name for path in folder.iterdir())
+    return sorted(path.name for path in folder.iterdir() if path.name != ".chaos-schemas")
 
 
 def test_generated_files_lint_test_and_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, golden) -> None:
@@ -108,6 +112,34 @@ def test_init_as_json(tmp_path: Path) -> None:
     """The JSON output lists the written paths."""
     ended = command("init", "--simulated", "--format", "json")
     assert sorted(ended.data) == FILES
+
+
+@pytest.mark.parametrize("option", ["--simulated", *(f"--mesh={pack.name}" for pack in list_packs())])
+def test_every_file_names_a_schema_that_accepts_it(option: str) -> None:
+    """An editor finds the schema from the first line, and shows no error until a key is misspelt."""
+    assert command("init", "chaos", option).code == 0
+    for file in Path("chaos").glob("*.yaml"):
+        text = file.read_text("utf-8")
+        comment, _, path = text.splitlines()[0].partition("=")
+        assert comment == "# yaml-language-server: $schema", file
+        validator = Draft7Validator(json.loads((file.parent / path).read_text("utf-8")))
+        assert [error.message for error in validator.iter_errors(read_keys(text))] == [], file
+        assert not validator.is_valid(read_keys(text) | {"verison": 1})
+
+
+def test_reports_repeat_the_permissions_of_the_run() -> None:
+    """Without them, the command that reproduces a run would be rejected."""
+    assert command("init", "--simulated").code == 0
+    assert command("run", "--seed=1", "--out=out", "--allow-commands", "--env=simulated-mesh.yaml").code == 0
+    assert "--env simulated-mesh.yaml --allow-commands" in Path("out/report.html").read_text("utf-8")
+
+
+def test_an_existing_schema_is_kept() -> None:
+    """A second ``init`` in a directory overwrites no schema, and adds the missing ones."""
+    Path(".chaos-schemas").mkdir()
+    Path(".chaos-schemas/scenarios.json").write_text("{}")
+    assert command("init", "--simulated").code == 0
+    assert (Path(".chaos-schemas/scenarios.json").read_text(), Path(".chaos-schemas/tests.json").exists()) == ("{}", True)
 
 
 def test_mesh_option_without_name_lists_packs(tmp_path: Path) -> None:

@@ -49,7 +49,7 @@ scenarios:
       - {wait: 1s}
       - {fault: kill, id: leader-dies, target: {role: leader}, hold: 6s}
       - {revert: first-dies}
-      - {fault: pause, target: {not_role: leader, count: 1}, hold: 1s}
+      - {fault: pause, target: {not_role: leader, count: 1}, hold: 3s}
     objectives:
       - {converge: one-leader, within: 2s, after: leader-dies}
       - {stay: one-leader, during: baseline}

@@ -7,7 +7,7 @@ import xml.etree.ElementTree as ET
 from pathlib import Path
 
 import pytest
-from in_process_cli import command
+from in_process_cli import command, sample_sparsely
 
 from meshkit_chaos.environments.kinds.simulated.scripted import ScriptedEnvironment
 
@@ -25,6 +25,7 @@ def first_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
     assert command("init", "--simulated").code == 0
+    sample_sparsely()
     return tmp_path
 
 
@@ -129,7 +130,7 @@ def test_scenario_file_errors_are_reported_too() -> None:
     file.write_text(file.read_text("utf-8").replace("rollback:", "roolback:"), encoding="utf-8")
     ended = command("test")
     assert ended.code == 4
-    assert "chaos-scenarios.yaml:10:3: error: unknown key 'roolback'" in ended.err
+    assert "chaos-scenarios.yaml:11:3: error: unknown key 'roolback'" in ended.err
 
 
 @pytest.mark.parametrize("named", ["none.test.yaml", "chaos-scenarios.yaml", "."])
@@ -166,8 +167,8 @@ def test_no_command_is_ever_run(tmp_path: Path) -> None:
     )
     file = Path("chaos-scenarios.yaml")
     scenarios = file.read_text("utf-8")
-    start, end = scenarios.index("      http:\n"), scenarios.index("      every: 100ms")
-    probed = scenarios[:start] + "      command: [touch, ran-probe]\n" + scenarios[end:].replace("every: 100ms", "every: 1s")
+    start, end = scenarios.index("      http:\n"), scenarios.index("      every: 400ms")
+    probed = scenarios[:start] + "      command: [touch, ran-probe]\n" + scenarios[end:].replace("every: 400ms", "every: 1s")
     file.write_text(probed.replace("{for: 2s", "{for: 5s"), encoding="utf-8")
     write_test_file(TESTS)
     assert command("test").code == 0

@@ -32,3 +32,13 @@ def test_only_selected_scenarios_must_fit(tmp_path: Path, monkeypatch: pytest.Mo
         assert command(*words.split()).code == 0, words
     for words in ("lint", "run", "run other", "plan oth*"):
         assert command(*words.split()).code == 4, words
+
+
+@pytest.mark.parametrize("words", ["run", "plan", "list scenarios"])
+def test_an_unknown_tag_beside_a_known_one_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, words: str) -> None:
+    """The known tag selects scenarios, so nothing else would reveal the misspelling."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
+    command("init", "--simulated")
+    ended = command(*words.split(), "--tag=SMOKE", "--tag=nigthly")
+    assert (ended.code, ended.err.count("has the tag"), "'nigthly'" in ended.err) == (0, 1, True)

@@ -19,9 +19,8 @@ from fault_matrix import (
 )
 
 from meshkit_chaos.base.clock import SystemClock, ulid
-from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.environments.commands.allowlist import build_allowlist, environment_commands
-from meshkit_chaos.environments.kinds.process.driver import DRIVER
+from meshkit_chaos.environments.kinds.driver import find_obstacles
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
 from meshkit_chaos.environments.kinds.simulated.environment import SimulatedEnvironment
 from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
@@ -92,11 +91,7 @@ def test_fault_combinations_on_real_processes(name: str, tmp_path: Path, monkeyp
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     sequence, clock = REAL[name], SystemClock()
     plan = plan_sequence(sequence, PROCESSES)
-    try:
-        DRIVER.require_deployable(plan.environment)
-    except CannotRun as error:
-        pytest.skip(error.message)
-    for reason in DRIVER.find_unsupported_faults(plan):
+    for reason in find_obstacles(plan, deploys=True):
         pytest.skip(reason)
     environment = ProcessEnvironment.prepare(
         tmp_path / "environment",

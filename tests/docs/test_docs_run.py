@@ -58,7 +58,7 @@ def run_page_commands(page: Page, folder: Path, *, lab: bool, slow: bool = False
         shutil.copytree(page.path.parent, folder, dirs_exist_ok=True, ignore=shutil.ignore_patterns("target"))
     steps: list[ConsoleCommand] = []
     for block in page.blocks():
-        if block.language in ("yaml", "json") and block.file:
+        if block.language in ("yaml", "json", "clojure") and block.file:
             (folder / block.file).write_text(block.text, encoding="utf-8")
         if block.language == "console" and block.lab is lab and block.slow is slow:
             steps += parse_console_block(block)

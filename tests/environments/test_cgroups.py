@@ -123,6 +123,27 @@ def test_foreign_cgroup_is_used_only_if_delegated(tmp_path: Path, golden) -> Non
     assert (given / GROUP / "cpu.max").exists()
 
 
+@pytest.mark.parametrize("own", ["ci.scope", ""], ids=["scope", "container"])
+def test_processes_of_a_delegated_cgroup_move_into_a_leaf(tmp_path: Path, own: str) -> None:
+    """Nothing changes before the first fault. Later runs, which start in the leaf, find the same places."""
+    groups = make_cgroup_tree(tmp_path, own=f"/{own}", groups=("ci.scope",), enabled="")
+    given, leaf = groups.root / own, groups.root / own / "meshkit-chaos"
+    (given / "cgroup.type").touch()
+    try:
+        os.setxattr(groups.root / "ci.scope", "user.delegate", b"1")
+    except OSError:
+        pytest.skip("this file system keeps no attributes of users")
+    (given / "cgroup.procs").write_text("42\n", encoding="ascii")
+    first = groups.locate("cpu")
+    assert (first.parent, first.home, leaf.exists()) == (given, leaf, False)
+    asyncio.run(CpuLimitHandler(groups).apply(make_member_context(tmp_path), [CpuLimit(share=0.2)]))
+    assert (leaf / "cgroup.procs").read_text() == "42"
+    assert (given / "cgroup.subtree_control").read_text() == "+cpu"
+    assert (given / GROUP / "cpu.max").exists()
+    groups.own.write_text(f"0::/{leaf.relative_to(groups.root)}\n", encoding="ascii")
+    assert groups.locate("memory") == first
+
+
 def test_controllers_are_not_enabled_in_the_root_cgroup(tmp_path: Path, golden) -> None:
     """A controller that is disabled in the root cgroup is not enabled, since that would affect the whole machine."""
     groups = make_cgroup_tree(tmp_path, own="/", enabled="pids")

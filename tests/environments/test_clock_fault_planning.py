@@ -73,7 +73,7 @@ def test_missing_clock_setting_is_reported_with_a_hint(tmp_path: Path, capsys: p
 )
 def test_jemalloc_program_is_rejected_with_a_workaround(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Redis with jemalloc would hang at startup, so the plan suggests another allocator, which is then accepted."""
-    if not faketime_incompatibility(Path(find_binary("redis-server"))):
+    if b"libjemalloc." not in Path(find_binary("redis-server")).read_bytes():
         pytest.skip("this Redis allocates with the C library")
     assert "LD_PRELOAD: libc_malloc_debug" in plan_rejection(tmp_path, capsys, program="redis-server", target="{count: 1}")
     key = "clock: wall\nenv: {LD_PRELOAD: libc_malloc_debug.so.0}"

@@ -278,13 +278,14 @@ def collect_sample_logs(tmp_path: Path, *logs: str) -> list[LogCollected | Probl
 
 
 def test_logs_are_collected(tmp_path: Path) -> None:
-    """Each member's logs are copied to a directory with its name, and a missing extra log is not an error."""
+    """Each member's logs are copied to a directory with its name, and an extra log that no member has is reported once."""
     facts = collect_sample_logs(tmp_path, "data/extra.log")
     assert [fact.path for fact in facts if isinstance(fact, LogCollected)] == [
         "logs/node-1/node-1.log",
         "logs/node-2/node-2.log",
     ]
     assert (tmp_path / "logs" / "node-1" / "node-1.log").read_text() == "node-1 was here\n"
+    assert [fact.where for fact in facts if isinstance(fact, ProblemNoted)] == ["log data/extra.log"]
 
 
 def test_a_log_that_is_a_directory_is_reported_as_such(tmp_path: Path) -> None:
@@ -310,7 +311,7 @@ def test_long_log_is_truncated_to_its_tail(tmp_path: Path) -> None:
     state = make_state(tmp_path)
     Path(state.members[0].folder).mkdir(parents=True)
     Path(state.members[0].log).write_bytes(b"x" * (6 * 2**20) + b"the end")
-    (fact,) = collect_logs(state, tmp_path / "logs", redactor=Redactor())
+    fact = collect_logs(state, tmp_path / "logs", redactor=Redactor())[0]
     assert isinstance(fact, LogCollected)
     assert fact.truncated
     kept = (tmp_path / "logs" / "node-1" / "node-1.log").read_bytes()

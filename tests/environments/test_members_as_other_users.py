@@ -192,13 +192,12 @@ def test_inaccessible_program_is_reported(tmp_path: Path) -> None:
     program.write_text("#!/bin/sh\nexec sleep 300\n", encoding="utf-8")
     program.chmod(0o755)
     tmp_path.chmod(0o700)
-    with pytest.raises(EnvironmentProblem, match="Permission denied") as refused:
+    with pytest.raises(EnvironmentProblem, match=f"user '{USER}' has no access to"):
         run_deployed(
             tmp_path,
             _nothing,
             SERVERS.replace('{name: load, command: [sleep, "300"]}', f"{{name: load, command: [{program}]}}"),
         )
-    assert f"user '{USER}' has no access to" in refused.value.hint
 
 
 @as_root

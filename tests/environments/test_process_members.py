@@ -232,6 +232,26 @@ def test_missing_program_is_reported_with_a_hint(tmp_path: Path, command: str, s
     asyncio.run(work())
 
 
+def test_relative_script_argument_gets_a_hint(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only the program is relative to the environment file, so the shell does not find its script."""
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "server.sh").write_text("exec sleep 300\n", encoding="utf-8")
+    environment = prepare_environment(
+        tmp_path, SLEEPERS.replace('[sleep, "300"]', "[sh, ./server.sh]") + "ready: {tcp: {address: '${member.host}:1'}}\n"
+    )
+
+    async def work() -> None:
+        try:
+            with pytest.raises(EnvironmentProblem) as refused:
+                await environment.deploy()
+        finally:
+            await environment.teardown()
+            await environment.close()
+        assert "${environment.dir}/server.sh" in refused.value.hint
+
+    asyncio.run(work())
+
+
 def test_member_that_exits_before_ready_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The error names the member that exited before it was ready and quotes its last line of output."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))

@@ -213,14 +213,18 @@ def test_disk_io_is_throttled_to_the_limit(
 
     async def work(environment: ProcessEnvironment) -> None:
         before = await environment.observe()
+        data = Path(environment.state.members[0].folder, "data")
+        while not await asyncio.to_thread(lambda: data.exists() and data.stat().st_size):  # its page must be cached
+            await asyncio.sleep(0.1)
+            before = await environment.observe()
         for call in fault.inject(aim):
             await environment.pull(call)
         seen = await environment.observe()
         assert fault.effect(aim, "node-1", before, seen) is None
+        assert fault.toll is not None
         while seen["node-1"].conditions["it"].figures["seconds"] < 2:  # the proof needs more than one second's allowance
             await asyncio.sleep(0.1)
             seen = await environment.observe()
-        assert fault.toll is not None
         assert fault.toll(aim, "node-1", before, seen) is None
         assert seen["node-2"].conditions == {}
         for call in fault.revert(aim):
@@ -272,6 +276,28 @@ def test_only_the_target_is_killed_by_the_memory_limit(run: Callable[[str, Condi
 
     text = environment_yaml("exec python3 hungry.py") + "\nfiles:\n  hungry.py: |\n" + textwrap.indent(MEMORY_HOG, "    ")
     run(text, "limit-memory", work)
+
+
+def test_killed_member_is_restarted_although_its_child_survived(run: Callable[[str, ConditionName, Work], None]) -> None:
+    """The kernel kills only the largest process. The revert ends the others, and starts the member again."""
+    fault, aim = CATALOGUE["memory-pressure"], make_aim(left="8mb")
+
+    async def work(environment: ProcessEnvironment) -> None:
+        for call in fault.inject(aim):
+            await environment.pull(call)
+        killed, orphans = 0.0, []
+        while not killed or len(orphans) > 1:
+            await asyncio.sleep(0.1)
+            killed = (await environment.observe())["node-1"].conditions["it"].figures["processes killed"]
+            orphans = [found for found in find_marked(environment.marker) if found.member == "node-1"]
+        assert len(orphans) == 1
+        for call in fault.revert(aim):
+            await environment.pull(call)
+        assert orphans[0].identity not in {found.identity for found in find_marked(environment.marker)}
+        assert (await environment.observe())["node-1"].up
+
+    script = "sleep 300 & exec python3 hungry.py"
+    run(environment_yaml(script) + "\nfiles:\n  hungry.py: |\n" + textwrap.indent(MEMORY_HOG, "    "), "limit-memory", work)
 
 
 DESCRIPTOR_HOG = """import time

@@ -55,7 +55,7 @@ def init_repository(folder: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def git(*arguments: str) -> str:
     person = {f"GIT_{who}_{what}": "x@example" for who in ("AUTHOR", "COMMITTER") for what in ("NAME", "EMAIL")}
     done = subprocess.run(
-        ["git", *arguments],
+        ["git", "-c", "maintenance.auto=false", *arguments],  # saves a process for each commit
         capture_output=True,
         text=True,
         check=True,

@@ -13,6 +13,7 @@ from meshkit_chaos.gate.decision.strictness import STRICTNESS_RULES, find_enviro
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.loading import load_environment, load_scenarios
 from meshkit_chaos.scenario.model import Scenario
+from thoroughness import examples
 
 SCENARIO_YAML = """version: 1
 indicators:
@@ -157,11 +158,12 @@ def test_settings_of_the_system_under_test_may_change() -> None:
 
 COMPARED_WHOLE = {
     "Band", "BasicAuth", "BinaryDescription", "BlastRadius", "CertificateSettings", "CheckPrerequisite", "CommandCheck",
-    "DrainSettings", "ExternalMetrics", "GrafanaSettings", "HttpCheck", "IndicatorPrerequisite", "JoinedTemplate",
-    "LeaderLease", "LeverCommand", "MemberDescription", "MembersPrerequisite", "MembershipCall", "MembershipDescription",
-    "MembershipList", "NamedLeverDescription", "NetworkSettings", "ObserveSettings", "Probe", "Ramp", "ReadinessCheck",
-    "ReadyCheck", "Repeats", "RequestTemplate", "SecretRef", "SecretSource", "ServerAccess", "SimulatedMesh", "StateCheck",
-    "TcpCheck", "TlsFiles", "UpgradeSettings", "ValueSource", "VersionSettings", "WorkloadCheck",
+    "DrainSettings", "ExternalMetrics", "GrafanaSettings", "GrpcHealthCheck", "HttpCheck", "IndicatorPrerequisite",
+    "JoinedTemplate", "LeaderLease", "LeverCommand", "MemberDescription", "MembersPrerequisite", "MembershipCall",
+    "MembershipDescription", "MembershipList", "NamedLeverDescription", "NetworkSettings", "ObserveSettings", "Probe",
+    "ProxySettings", "Ramp", "ReadinessCheck", "ReadyCheck", "Repeats", "RequestTemplate", "SecretRef", "SecretSource",
+    "ServerAccess", "SimulatedMesh", "StateCheck", "TcpCheck", "TlsFiles", "UpgradeSettings", "ValueSource", "VersionSettings",
+    "WorkloadCheck",
 }  # fmt: skip
 """Types in which either every change or no change counts, so that a new key needs no strictness rule."""
 
@@ -203,7 +205,7 @@ def scale_duration(value: Any, place: tuple[Any, ...], factor: float) -> Any:
     return structs.replace(value, **{first: scale_duration(getattr(value, first), tuple(rest), factor)})
 
 
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=examples(200))
 @given(st.data())
 def test_changing_a_duration_is_a_relaxation_in_some_direction(data: st.DataObject) -> None:
     """Halving or doubling any duration except ``timeout`` is a relaxation in at least one direction."""

@@ -122,7 +122,7 @@ def test_only_needed_records_and_the_builds_bundles_are_pulled(nights, recorded)
     """Failures, crashes, a named commit and the last results of other scenarios, branches and clusters arrive at any age."""
     needed = {
         publish(recorded["fail"], age=400),
-        publish(simulate_crash(recorded["pass"]), age=401),
+        publish(simulate_crash(recorded["pass"], torn=b""), age=401),
         publish(recorded["other"], age=402),
         publish(recorded["pass"], age=403, branch="release/1"),
         publish(recorded["pass"], age=404, cluster="east"),

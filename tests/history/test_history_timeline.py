@@ -23,6 +23,7 @@ from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import RunContext
 from meshkit_chaos.history.timeline import find_streak, unknown_ancestry
 from meshkit_chaos.notify.decisions.results import decide_notifications
+from thoroughness import examples
 
 SCENARIO = "leader-killed"
 
@@ -77,7 +78,7 @@ def page_text(sources, path):
     return " ".join(re.sub(r"<[^>]*>", " ", Site(sources).page(path)).split())
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", range(examples(150)))
 def test_every_reader_names_the_same_commits(seed):
     """Each answer is the start of the last good and the first bad commit's hashes."""
     results = make_results(Random(seed))

@@ -14,7 +14,7 @@ import pytest
 from lab_runs import Sandbox
 from test_lab_network import possible  # noqa: F401  # a fixture
 
-from meshkit_chaos.environments.kinds.process.impairments import describe_unsupported_faults
+from meshkit_chaos.environments.kinds.driver import find_obstacles
 from meshkit_chaos.plan import capabilities_of, make_plan
 from meshkit_chaos.scenario.input_files import load_environment_file
 from meshkit_chaos.scenario.loading import load_scenarios
@@ -27,6 +27,7 @@ PROGRAMS = {
     "etcd": (),
     PACK: (),
     "etcd-tls": (),
+    "flaky-api": (),
     "nats-tls": ("nats-server",),
     "redis-kept": ("redis-server", "redis-cli"),
     "redis-keys": ("redis-server", "faketime"),
@@ -63,7 +64,7 @@ def documented_verdicts(example: str) -> dict[str, str]:
 
 def cases() -> Iterator[Case]:
     places = [("redis-lease", "", ("redis-lease.yaml",)), ("redis-keys", "", ("redis-keys.yaml",))]
-    places += [("redis-kept", "", ("redis-kept.yaml",))]
+    places += [("redis-kept", "", ("redis-kept.yaml",)), ("flaky-api", "", ("shop.yaml",))]
     places += [(PACK, "-network", ("etcd-network.yaml", FIVE_MEMBER_ENVIRONMENT)), ("etcd", "-5", ("etcd-5.yaml",))]
     places += [("etcd", "-members", ("etcd-members.yaml",)), ("etcd", "-pressed", ("etcd-pressed.yaml",))]
     places += [("etcd", "-links", ("etcd-links.yaml",))]
@@ -83,7 +84,7 @@ def skip_if_faults_unsupported(case: Case) -> None:
     scenarios = load_scenarios((EXAMPLES / case.example / case.file).read_bytes(), path=case.file, environment=file).value
     assert scenarios is not None
     scenario = next(one for one in scenarios.scenarios if one.id == case.scenario)
-    if reasons := "; ".join(describe_unsupported_faults(make_plan(scenario, file, capabilities_of(file), seed=0))):
+    if reasons := "; ".join(find_obstacles(make_plan(scenario, file, capabilities_of(file), seed=0), deploys=True)):
         pytest.skip(reasons)
 
 

@@ -125,7 +125,7 @@ def test_a_missing_program_is_named(corner: Sandbox) -> None:
     run = corner.run("leader-paused", "--var", "etcd=no-such-etcd")
     assert run.ended() == 2
     assert "no-such-etcd" in run.said() + run.printed()
-    assert run.verdict().verdict == "not-run"
+    assert not run.folder.exists()
     assert not corner.left()
 
 

@@ -112,10 +112,11 @@ def test_rollback_works_after_cwd_and_results_are_deleted(elsewhere: Sandbox) ->
 
 @pytest.mark.slow
 def test_installed_package_includes_its_packs(elsewhere: Sandbox) -> None:
-    """``init`` writes exactly the pack files of the checkout, and no bytecode that the installer compiled."""
+    """``init`` writes exactly the pack files of the checkout below their schema comments, and no compiled bytecode."""
     code, listed, stderr = elsewhere.command("init", "--mesh")
     assert (code, "meshkit" in listed) == (0, True), stderr
     assert elsewhere.command("init", str(elsewhere.folder / "mesh"), "--mesh", "meshkit")[0] == 0
     pack = _ROOT / "src/meshkit_chaos/packs/meshkit"
-    written = {path.name: path.read_bytes() for path in (elsewhere.folder / "mesh").iterdir()}
+    written = {path.name: path.read_bytes() for path in (elsewhere.folder / "mesh").iterdir() if path.name != ".chaos-schemas"}
+    written = {name: data.partition(b"\n")[2] if name.endswith(".yaml") else data for name, data in written.items()}
     assert written == {path.name: path.read_bytes() for path in pack.iterdir() if path.is_file()}

@@ -88,7 +88,7 @@ def test_the_gate_credits_the_new_build_only(place, tmp_path):
     for file, opens in (("server.py", True), ("other.py", False)):
         code, out, err = place.command("gate", "check", "--digest", f"web.yaml+{file}")
         assert (code == 0) == opens, out + err
-    assert "src+conf" in place.command("gate", "check", "--digest=web.yaml", "--digest=server.py")[1]
+    assert "(other-subject)" in place.command("gate", "check", "--digest=web.yaml", "--digest=server.py")[1]
 
 
 @nightly
@@ -118,9 +118,9 @@ def test_the_gate_requires_an_upgrade_from_the_release_that_is_now_the_last(plac
     assert check_gate()[0] == 0, check_gate()
     git(tmp_path, "tag", "--message=Release", "v1.1", "HEAD~2")
     code, out, err = check_gate()
-    assert (code != 0, "the last release is v1.1" in " ".join(out.split())) == (True, True), out + err
+    assert (code != 0, "the last release, v1.1" in " ".join(out.split())) == (True, True), out + err
     outside = shutil.copy(tmp_path / "chaos-gate.yaml", tmp_path_factory.mktemp("policy"))
-    assert "the last release is v1.1" in " ".join(check_gate(f"--policy={outside}")[1].split())
+    assert "the last release, v1.1" in " ".join(check_gate(f"--policy={outside}")[1].split())
     git(tmp_path, "tag", "--delete", "v1.1")
     for change, is_open in [
         ("--delete v1.0", True),  # v1.0.0 has the same source
@@ -134,7 +134,7 @@ def test_the_gate_requires_an_upgrade_from_the_release_that_is_now_the_last(plac
     run_scenario("second")
     assert check_gate()[0] == 0, check_gate()
     git(tmp_path, "tag", "--delete", *git(tmp_path, "tag").split())
-    assert "not checked for a newer release" in check_gate()[1]
+    assert check_gate()[0] == 0, "without tags, the gate cannot know of another release"
 
 
 @pytest.mark.parametrize(
@@ -172,7 +172,7 @@ def test_a_replaced_file_of_the_release_gets_a_warning(place, tmp_path, file):
     write_project(tmp_path, {"from": "last-release"}, ONE)
     commit(tmp_path)
     assert_passed(run := place.run("trial"))
-    assert sum(f"changes to {file!r} are not tested" in one.sentence for one in run.verdict().findings) == 1
+    assert sum(repr(file) in one.sentence and "are not tested" in one.sentence for one in run.verdict().findings) == 1
 
 
 @nightly

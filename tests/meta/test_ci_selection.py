@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from ci_selection import ONE_CASE, ONE_TEST_IN, SAMPLES, TESTS, TIMED
+from ci_selection import ONE_CASE, ONE_TEST_IN, QUICK_SAMPLES, SAMPLES, TESTS, TIMED
 
 
-@pytest.mark.parametrize("name", SAMPLES)
+@pytest.mark.parametrize("name", SAMPLES | QUICK_SAMPLES)
 def test_a_sampled_test_exists(name: str) -> None:
     """After a rename, CI would silently run the whole matrix again."""
     file, _, function = name.partition("::")

@@ -75,9 +75,13 @@ def load_objective(keys):
 
 
 def read_example_file():
-    """Return the scenario file that ``init`` wrote, with a workload for the objectives that need one."""
+    """Return the scenario file that ``init`` wrote, with workloads and a proxy for the objectives that need one."""
+    environment = Path(yaml.safe_load(Path("chaos-scenarios.yaml").read_text())["environment"])
+    proxied = {"dependencies": [{"name": "api", "ports": ["http"]}], "proxies": {"api": {"protocol": "http"}}}
+    environment.write_text(yaml.safe_dump(yaml.safe_load(environment.read_text()) | proxied))
     numbers = {"model": "set", "program": {"command": ["client"], "operations": ["add", "read"]}}
-    return yaml.safe_load(Path("chaos-scenarios.yaml").read_text()) | {"workloads": {"numbers": numbers}}
+    traffic = {"model": "requests", "http": {"url": "http://${member.host}/"}}
+    return yaml.safe_load(Path("chaos-scenarios.yaml").read_text()) | {"workloads": {"numbers": numbers, "traffic": traffic}}
 
 
 def run_objectives(*objectives):
@@ -117,8 +121,9 @@ def test_containers_declare_exactly_the_limits_that_they_can_impose():
 
 
 def test_every_condition_that_processes_declare_has_a_handler():
-    """The two exceptions are actions, which all environment kinds implement with shared code."""
-    assert set(_REQUIREMENTS) - {"hit-process", "named-lever", "discard-unsynced", "damage-file"} == set(CONDITION_HANDLERS)
+    """The exceptions are implemented with code that all environment kinds share, or that only destroys data."""
+    shared = {"hit-process", "named-lever", "proxy-fault", "discard-unsynced", "damage-file"}
+    assert set(_REQUIREMENTS) - shared == set(CONDITION_HANDLERS)
 
 
 def test_every_platform_with_templates_is_registered_and_named_in_the_help():
@@ -135,6 +140,7 @@ def test_every_platform_recognises_and_accepts_its_own_pipelines(name, tmp_path,
     templates = {
         *platform.templates,
         *platform.user_templates,
+        *platform.login_templates,
         *platform.notification_templates,
         *platform.comparison_templates,
     }

@@ -80,7 +80,7 @@ def test_revert_in_a_repeat_targets_its_own_iteration() -> None:
 
 
 def test_ramp_is_expanded_into_adjust_nodes() -> None:
-    """Each ramp step waits for its share of the time, and the revert follows both the last step and the hold."""
+    """Each ramp step waits for its share of the time, and the revert follows both the final value's time and the hold."""
     step = (
         "{fault: latency, id: slow, target: {role: leader}, with: {delay: 10ms}, hold: 4s,"
         " ramp: {parameter: delay, to: 40ms, over: 3s, steps: 3}}"
@@ -89,9 +89,9 @@ def test_ramp_is_expanded_into_adjust_nodes() -> None:
     moves = [node for node in plan.nodes if isinstance(node, AdjustNode)]
     assert [node.step.parameters["delay"] for node in moves] == ["20ms", "30ms", "40ms"]
     waits = [node.lasting for node in plan.nodes if isinstance(node, HoldNode) and node.id.startswith("slow.ramp")]
-    assert waits == [Duration(SECOND)] * 3
+    assert waits == [Duration(SECOND)] * 4
     revert = next(node for node in plan.nodes if isinstance(node, RevertNode))
-    assert set(revert.after) == {"slow.hold", "slow.ramp.3"}
+    assert set(revert.after) == {"slow.hold", "slow.ramp.end"}
 
 
 @given(st.integers(0, 2**32), st.integers(1, 3000))

@@ -1,4 +1,4 @@
-"""Tests of which workloads and checks need ``--allow-writes``."""
+"""Tests of which workloads and checks need ``--allow-writes`` or ``--allow-load``."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
+from in_process_cli import command
 
 from meshkit_chaos import api
 from meshkit_chaos.base.errors import CannotRun
@@ -79,3 +80,32 @@ def test_declaring_that_a_probe_writes_relaxes_nothing(tmp_path: Path) -> None:
     """The gate must not block the commit that adds the key."""
     old, new = (load_scenarios_and_environment(write_project(tmp_path, CHECKS[0], one), None)[0] for one in ("", "probe"))
     assert find_relaxations(old.scenarios[0], new.scenarios[0]) == ()
+
+
+@pytest.mark.parametrize(
+    ("loads", "option"),
+    [
+        ([CHECKS[0]], None),
+        ([{"http": CHECKS[0]["http"] | {"method": "HEAD"}, "rate": 50}, {"grpc": {"address": "a:1"}, "rate": 50}], None),
+        ([{"http": CHECKS[0]["http"] | {"method": "POST"}}], "--allow-writes"),
+        ([CHECKS[1]], "--allow-writes"),
+        ([CHECKS[0] | {"rate": 101}], "--allow-load"),
+        ([CHECKS[0] | {"rate": 60}] * 2, "--allow-load"),
+    ],
+)
+def test_a_load_needs_permission_to_write_or_to_be_heavy(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, loads: list[dict], option: str | None
+) -> None:
+    """The rates of a scenario's loads add up. ``plan`` names the option, and without it no run starts."""
+    monkeypatch.setenv("MESHKIT_CHAOS_STATE", str(tmp_path / "state"))
+    file = write_project(tmp_path, CHECKS[0], "")
+    text = json.loads(file.read_text())
+    text["workloads"] = {f"load-{number}": {"model": "requests"} | load for number, load in enumerate(loads)}
+    text["scenarios"][0]["objectives"] += [{"serve": name} for name in text["workloads"]]
+    file.write_text(json.dumps(text))
+    notes = command("plan", "--file", file, "--format", "json").data["notes"]
+    assert [note.split()[0] for note in notes if note.startswith(("--allow-writes", "--allow-load"))] == [option] * bool(option)
+    if option:
+        other = {"--allow-load": "--allow-writes", "--allow-writes": "--allow-load"}[option]
+        result = command("run", "--file", file, "--allow-commands", other, "--out", tmp_path / "out")
+        assert (result.code, option in result.err, (tmp_path / "out").exists()) == (2, True, False)

@@ -187,7 +187,8 @@ def test_unused_plugin_is_not_imported_and_cannot_override():
     ]
     for file in Path().glob("*.yaml"):
         file.unlink()
-    for words in (("init", "--simulated"), ("run",), ("list", "faults"), ("notify", "init"), ("notify", "lint")):
+    assert run_with_plugins("init", "--simulated")[0] == 0
+    for words in (("run",), ("list", "faults"), ("notify", "init"), ("notify", "lint")):
         assert run_with_plugins(*words, site=site)[0] == 0
     assert not Path("imported").exists()
 

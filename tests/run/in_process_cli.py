@@ -39,3 +39,11 @@ def write_scenario_files(folder: Path, text: str | None = None, *, environment: 
     file = folder / "chaos-scenarios.yaml"
     file.write_text(scenario_file_text() if text is None else text, encoding="utf-8")
     return file
+
+
+def sample_sparsely() -> None:
+    """Make the simulated starter files in the working directory sample every 400 ms, which more than halves a run's cost."""
+    for name, usual in (("chaos-scenarios.yaml", "every: 100ms"), ("simulated-mesh.yaml", "every: 200ms")):
+        text = Path(name).read_text(encoding="utf-8")
+        assert usual in text
+        Path(name).write_text(text.replace(usual, "every: 400ms"), encoding="utf-8")

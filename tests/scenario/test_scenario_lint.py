@@ -239,3 +239,12 @@ def test_long_window_is_allowed_only_with_zero_tolerance(more: str, told: list[s
     text = head + "scenarios:" + SCENARIO_TEMPLATE % "one"
     loaded = load(text.replace("{converge: a, within: 5s}", f"{{stay: a, during: hold{more}}}"))
     assert [problem.rule for problem in loaded.problems] == told
+
+
+def test_a_client_as_a_target_is_named_as_a_client() -> None:
+    """The hint says why the name is no member, and how to make it a target."""
+    lab = (DEMO / "etcd-lab.yaml").read_bytes() + b"\nclients: [{name: balancer, command: [haproxy]}]\n"
+    text = HEAD + "defaults: {steady_state: {for: 1s, indicators: [a]}}\nscenarios:" + SCENARIO_TEMPLATE % "x"
+    text = text.replace("{count: 1}", "{names: [balancer]}")
+    problems = load(text, environment=load_environment(lab, path="etcd-lab.yaml").value).problems
+    assert ["is a client" in problem.hint for problem in problems if problem.rule == "MC118"] == [True]

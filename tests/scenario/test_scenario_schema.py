@@ -7,9 +7,11 @@ from pathlib import Path
 from typing import Any, get_args
 
 import pytest
+import yaml
 from jsonschema import Draft7Validator
 
-from meshkit_chaos.scenario.json_schema import DocumentKind, json_schema
+from meshkit_chaos.faults import CATALOGUE
+from meshkit_chaos.scenario.json_schema import DocumentKind, editor_schema, json_schema
 from meshkit_chaos.scenario.loading import LoadResult, load_environment, load_scenarios
 from meshkit_chaos.scenario.reference import grammar_reference, rules_reference
 from meshkit_chaos.scenario.testing.loading import load_tests
@@ -44,13 +46,13 @@ def file_kind_of(file: Path) -> DocumentKind:
 def schema_errors(file: Path) -> list[Any]:
     root = parse_yaml(file.read_bytes(), path=file.name).root
     assert root is not None
-    return list(Draft7Validator(json_schema(file_kind_of(file))).iter_errors(root.data))
+    return list(Draft7Validator(editor_schema(file_kind_of(file))).iter_errors(root.data))
 
 
 @pytest.mark.parametrize("document", get_args(DocumentKind))
 def test_the_schema_is_draft_7(document: DocumentKind) -> None:
     """The schema is valid draft 7 and uses nothing newer, nor siblings of $ref, which draft 7 ignores."""
-    schema = json_schema(document)
+    schema = editor_schema(document)
     Draft7Validator.check_schema(schema)
     newer = {"$defs", "prefixItems", "unevaluatedProperties", "dependentSchemas", "discriminator", "nullable"}
 
@@ -105,6 +107,41 @@ def test_examples_fit_their_own_schema(document: DocumentKind) -> None:
 def test_the_committed_reference_is_current(name: str, text: str) -> None:
     """The files in docs/reference match the current grammar and rules."""
     assert (ROOT / "docs" / "reference" / name).read_text("utf-8") == text
+
+
+def is_valid_step(step: dict[str, Any]) -> bool:
+    schema = {"definitions": editor_schema("scenarios")["definitions"], "allOf": [{"$ref": "#/definitions/Fault"}]}
+    return Draft7Validator(schema).is_valid({"target": {"count": 1}, **step})
+
+
+@pytest.mark.parametrize("kind", CATALOGUE)
+def test_the_schema_knows_each_fault_and_its_parameters(kind: str) -> None:
+    """The fault's example is accepted, also with every default written out, unless a name is misspelt."""
+    step = next(step for step in yaml.safe_load(CATALOGUE[kind].example) if step.get("fault") == kind)
+    parameters = CATALOGUE[kind].completed(step.get("with", {}))
+    assert is_valid_step(step)
+    assert is_valid_step(step | {"with": parameters})
+    assert not is_valid_step(step | {"fault": f"{kind}x"})
+    assert not is_valid_step(step | {"with": parameters | {"dealy": "5s"}})
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        {},
+        {"with": {"jitter": "5ms"}},
+        {"with": {"delay": 5}},
+        {"with": {"delay": "5 seconds"}},
+        {"with": {"delay": "5ms", "way": "sideways"}},
+        {"with": {"delay": "5ms"}, "ramp": {"parameter": "dealy", "to": "1s", "over": "1s"}},
+    ],
+)
+def test_the_schema_rejects_missing_and_invalid_parameters(keys: dict[str, Any]) -> None:
+    """Latency needs a delay with a unit, and a ramp must name a parameter."""
+    assert is_valid_step(
+        {"fault": "latency", "with": {"delay": "5ms"}, "ramp": {"parameter": "delay", "to": "1s", "over": "1s"}}
+    )
+    assert not is_valid_step({"fault": "latency", **keys})
 
 
 def test_rules_are_unique_and_documented() -> None:

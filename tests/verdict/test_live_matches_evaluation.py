@@ -19,6 +19,7 @@ from meshkit_chaos.verdict.journal.record import Record
 from meshkit_chaos.verdict.journal.sample_store import MemberSamples, Recorder, Sample
 from meshkit_chaos.verdict.journal.samples import Round
 from meshkit_chaos.verdict.series import series_of
+from thoroughness import examples
 
 PROBE = Probe(name="writes", check=TcpCheck(address="x:1"), every=Duration(2 * S), timeout=Duration(S))
 WRITES = 'max(probe_success{probe="writes"})'
@@ -92,7 +93,7 @@ def make_value_generator(rng: Random) -> Callable[[str], dict[str, float]]:
     return values
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(200))
 @given(seed=st.integers(0, 2**32), fault=st.sampled_from(["kill", "pause"]), server=st.booleans())
 def test_live_points_equal_points_from_the_record(seed: int, fault: str, *, server: bool) -> None:
     """For generated samples, every round has the same state, value, times and reason live and from the record."""

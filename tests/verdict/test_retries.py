@@ -159,3 +159,15 @@ def test_the_headline_shows_the_excused_miss():
     assert find_key_measurement(result, runs).measured.lo > 5 * S
     assert len(list_attempts(runs)) == 3
     assert not may_be_retried(runs[-1])
+
+
+@pytest.mark.parametrize(
+    ("busy", "had_neighbours", "following"), [(True, True, "retry"), (True, False, "stop"), (False, True, "stop")]
+)
+def test_a_time_next_to_its_limit_is_retried_only_after_load_from_neighbours(busy, had_neighbours, following):
+    """Otherwise `--jobs` would turn a verdict into none."""
+    findings = tuple(
+        structs.replace(finding, verdict="inconclusive") for finding in RUNS["fail"].findings if finding.verdict == "fail"
+    )
+    run = structs.replace(RUNS["fail"], verdict="inconclusive", findings=findings, busy=busy)
+    assert choose_next_run(Repeats(), [run], retries=2, had_neighbours=had_neighbours) == following

@@ -97,7 +97,7 @@ def test_a_short_outage_between_slow_rounds_decides_nothing(golden) -> None:
     assert longer.verdict == "fail"
 
 
-@settings(deadline=None, max_examples=200)
+@settings(max_examples=examples(500))
 @given(
     begin=st.integers(8 * S, 20 * S),
     lasting=st.integers(1, 9 * S),

@@ -72,6 +72,7 @@ def run(
     out: StrPath | None = None,
     allow_commands: bool = False,
     allow_writes: bool = False,
+    allow_load: bool = False,
     allow_upgrade: bool = False,
     allow_cordon: bool = False,
     wait: str = "0s",
@@ -92,6 +93,7 @@ def run(
     _check_type("environment", environment, Environment | str | os.PathLike | None, "a path, an id or a started Environment")
     _check_type("allow_commands", allow_commands, bool, "True or False")
     _check_type("allow_writes", allow_writes, bool, "True or False")
+    _check_type("allow_load", allow_load, bool, "True or False")
     _check_type("allow_upgrade", allow_upgrade, bool, "True or False")
     _check_type("allow_cordon", allow_cordon, bool, "True or False")
     _check_type("context", context, str | None, "the name of a kubeconfig context")
@@ -102,7 +104,9 @@ def run(
         file=_required_path("file", file),
         environment=environment.id if isinstance(environment, Environment) else _optional_str(environment),
         variables=_stringify_values(variables),
-        allow=Permissions(commands=allow_commands, writes=allow_writes, upgrade=allow_upgrade, cordon=allow_cordon),
+        allow=Permissions(
+            commands=allow_commands, writes=allow_writes, load=allow_load, upgrade=allow_upgrade, cordon=allow_cordon
+        ),
         locking=Locking(wait=_parse_duration_argument("wait", wait), history=_resolve_history_location(history)),
     )
     request = RunRequest(

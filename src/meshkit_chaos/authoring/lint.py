@@ -30,11 +30,12 @@ from meshkit_chaos.scenario.input_files import (
     POLICY,
     ROUTES,
     load_sibling_labels,
+    parse_scenarios,
     read_document,
     read_environment_sources,
 )
 from meshkit_chaos.scenario.lint.exported_series import ExportedSeries
-from meshkit_chaos.scenario.loading import lint_environment, load_environment, load_scenarios
+from meshkit_chaos.scenario.loading import lint_environment, load_environment
 from meshkit_chaos.scenario.model import RejectionFinder, ScenarioFile
 from meshkit_chaos.scenario.project.clusters import load_matrix
 from meshkit_chaos.scenario.project.loader import load_project
@@ -45,7 +46,11 @@ from meshkit_chaos.scenario.yaml.parser import parse_yaml
 
 _ENVIRONMENT_KEYS: Final = frozenset({"members", "command", "ports", "joined", "roles"})
 _INHERITANCE_KEYS: Final = frozenset({"extends", "abstract"})
-_FOREIGN_KEYS: Final = {b"services": "a compose file", b"apiVersion": "a Kubernetes manifest"}
+_FOREIGN_KEYS: Final = {
+    b"services": "a compose file",
+    b"apiVersion": "a Kubernetes manifest",
+    b"groups": "a Prometheus rule file, which an indicator can name under `rules`",
+}
 _OWN_KEYS: Final = frozenset({b"scenarios", b"members", b"tests", b"routes", b"requirements", b"overrides", b"clusters"})
 
 
@@ -219,12 +224,12 @@ def _lint_scenarios(
 
     Every file that is read is added to ``sources``.
     """
-    standalone = load_scenarios(data, path=str(file))
+    standalone = parse_scenarios(data, path=str(file))
     named = standalone.value.environment if standalone.value else None
     environment_file = context.environment_file or (file.parent / named if named else None)
     exported = context.exported
     if environment_file is None:
-        standalone = load_scenarios(data, path=str(file), exported=exported) if exported is not None else standalone
+        standalone = parse_scenarios(data, path=str(file), exported=exported) if exported is not None else standalone
         return standalone.problems, standalone.value, None
     sources |= read_environment_sources(environment_file)
     environment = load_environment(sources[str(environment_file)], path=str(environment_file), read_base=sources.get)
@@ -237,7 +242,7 @@ def _lint_scenarios(
         from meshkit_chaos.authoring.exported_metrics import read_configured_metrics  # noqa: PLC0415  # see the module docstring
 
         exported = read_configured_metrics(environment.value)
-    checked = load_scenarios(
+    checked = parse_scenarios(
         data, path=str(file), environment=environment.value, exported=exported, find_rejections=context.check_plan
     )
     return (*environment.problems, *checked.problems), checked.value, environment.value

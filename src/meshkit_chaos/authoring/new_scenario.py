@@ -21,9 +21,9 @@ from meshkit_chaos.scenario.input_files import (
     build_document_error,
     load_environment_file,
     load_scenarios_and_environment,
+    parse_scenarios,
     read_document,
 )
-from meshkit_chaos.scenario.loading import load_scenarios
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.sketch import ScenarioSketch
 from meshkit_chaos.scenario.testing.loading import shared_test_settings
@@ -69,7 +69,7 @@ def append_scenario(sketch: ScenarioSketch, file: Path, text: str, description: 
         parts = [*(f"to `indicators`:\n{block}" for block in sketch.indicators_yaml()), f"to `scenarios`:\n{item}"]
         hint = f"nothing was written; add this by hand\n{''.join(parts).rstrip()}"
         raise UsageError(f"{file}: {error}", hint=hint) from None
-    loaded = load_scenarios(text.encode(), path=str(file), environment=description, find_rejections=find_static_rejections)
+    loaded = parse_scenarios(text.encode(), path=str(file), environment=description, find_rejections=find_static_rejections)
     if loaded.value is None:
         hint = "add the scenario with --target count=1, then raise its `target` and `blast_radius` in the file"
         errors = tuple(replace(one, hint=hint) if "blast_radius" in one.hint else one for one in loaded.errors)

@@ -12,8 +12,7 @@ from meshkit_chaos.gate.evidence.scenarios import is_meant_as_scenario_file
 from meshkit_chaos.gate.policy.model import Policy
 from meshkit_chaos.gate.policy.required import DefinedScenario
 from meshkit_chaos.gate.policy.selection import select_scenarios
-from meshkit_chaos.scenario.input_files import read_document
-from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.scenario.input_files import parse_scenarios, read_document
 from meshkit_chaos.scenario.project.settings import ProjectSettings
 from meshkit_chaos.scenario.yaml.problems import Location
 
@@ -37,7 +36,7 @@ def _load_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[Define
             continue
         name = git_output(path.parent, "rev-parse", "--show-prefix") + path.name
         counts = any(fnmatchcase(name, one.removeprefix("./")) for one in policy.files or ("*",))
-        if counts and (file := load_scenarios(data, path=str(path)).value):
+        if counts and (file := parse_scenarios(data, path=str(path)).value):
             yield from (DefinedScenario(scenario=scenario, file=name, commit="") for scenario in file.scenarios)
 
 

@@ -1,7 +1,7 @@
 """Find and load plug-ins, which installed packages declare as entry points.
 
-A plug-in is imported only when a file names it, so a broken one cannot affect other commands. Callers look up their built-in
-names first, so a plug-in cannot replace one.
+A plug-in is imported only when a file names it or a schema is written, and a broken one cannot make other commands fail.
+Callers look up their built-in names first, so a plug-in cannot replace one.
 """
 
 from __future__ import annotations
@@ -49,6 +49,17 @@ def load_plugin(group: PluginGroup, name: str, check: Callable[[Any], T]) -> T:
             f"the plug-in {name!r} of {_describe_package(first)} cannot be loaded: {type(error).__name__}: {error}",
             hint="fix or upgrade that package; --verbose prints the traceback",
         ) from error
+
+
+def load_all_plugins(group: PluginGroup, load: Callable[[str], T], *, built_in: Container[str]) -> dict[str, T]:
+    """Return the result of ``load`` for the name of each installed plug-in. A broken one is left out, with a warning."""
+    loaded = {}
+    for name, package in installed_plugins(group, built_in=built_in).items():
+        try:
+            loaded[name] = load(name)
+        except Exception as error:  # noqa: BLE001  # a plug-in's code can raise anything
+            logger.warning(f"warning: the plug-in {name!r} of {package} is left out: {error.__cause__ or error}")
+    return loaded
 
 
 @cache

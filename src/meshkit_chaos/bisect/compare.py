@@ -32,7 +32,7 @@ from meshkit_chaos.run.builds.repository import SourceRepository
 from meshkit_chaos.scenario.affected import parse_module_table, select_affected_scenarios
 from meshkit_chaos.scenario.input_files import MODULES, read_document
 from meshkit_chaos.scenario.model import Scenario
-from meshkit_chaos.scenario.selection import select_scenarios, selection_filter
+from meshkit_chaos.scenario.selection import select_scenarios, selection_filter, warn_of_unknown_tags
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.slo.json_codec import encode_pretty
 
@@ -78,6 +78,7 @@ def run_comparison(
             runner = replace(opened, release_of=comparison.release_of)
             _write_result(out, _unfinished_result(comparison, "the comparison did not finish"))
             chosen = select_scenarios(runner.scenarios.scenarios, patterns=selection, tags=tags)
+            warn_of_unknown_tags(runner.scenarios.scenarios, tags)
             if not chosen:
                 raise UsageError(
                     f"the selection matches none of {format_list(scenario.id for scenario in runner.scenarios.scenarios)}"

@@ -185,7 +185,7 @@ def key_facts(result: BisectResult) -> list[tuple[str, str]]:
             facts.append((label, summarize_runs([run for tried in result.tried if tried.after is after for run in tried.runs])))
     spent = (
         f"{format_count(result.runs, 'run')}, {format_count(result.builds, 'build')}, "
-        f"{format_duration(round(result.seconds * 1e9))}"
+        f"{format_duration(round(result.seconds * 1e9))} in sum"
     )
     old, new = (result.bad, result.good) if result.seeks_fix else (result.good, result.bad)
     facts.append(("searched", f"{format_count(result.commits, 'commit')}, {old.short}..{new.short}: {spent}"))

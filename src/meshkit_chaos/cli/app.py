@@ -15,7 +15,7 @@ from typing import Final
 
 import click
 
-from meshkit_chaos.base.errors import ChaosError, DocumentError
+from meshkit_chaos.base.errors import CannotRun, ChaosError, DocumentError
 from meshkit_chaos.base.exit_status import TRACEBACK_VARIABLE, log_internal_error, note_stop_signal, tracking_exit_status
 from meshkit_chaos.base.logs import logger, redact
 from meshkit_chaos.cli.escaping import sanitized_output
@@ -100,6 +100,8 @@ class _LazyGroup(CommandGroup):
         del ctx
         if cmd_name not in _COMMANDS:
             return None
+        if sys.platform == "win32":  # the commands' modules cannot even be imported there
+            raise CannotRun("meshkit-chaos does not work on Windows", hint="install it in WSL 2, or in a Linux container")
         command: click.Command = pkgutil.resolve_name(f"{_COMMANDS[cmd_name][0]}:{cmd_name.replace('-', '_')}_command")
         return command
 

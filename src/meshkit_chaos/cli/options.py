@@ -41,7 +41,9 @@ def from_project(choose: Callable[[ProjectSettings], object], *, needs_file: boo
     def fill_in(context: click.Context, parameter: click.Parameter, value: Any) -> Any:
         if is_given(context, parameter.name or "") or context.resilient_parsing:
             return value
-        project = project_or_defaults() if context.command.name == "recover" else current_project()
+        # These commands must clean up even if the project file is invalid. A CI job reports that itself.
+        cleans_up = context.command.name == "recover" or (context.parent is not None and context.parent.command.name == "ci")
+        project = project_or_defaults() if cleans_up else current_project()
         chosen = choose(project) if project.found or not needs_file else None
         return parameter.type_cast_value(context, chosen) if chosen else value
 
@@ -203,6 +205,13 @@ ALLOW_WRITES = click.option(
     envvar="MESHKIT_CHAOS_ALLOW_WRITES",
     show_envvar=True,
     help="Allow workloads, and checks with `writes: true`, to write to a system that meshkit-chaos did not deploy.",
+)
+ALLOW_LOAD = click.option(
+    "--allow-load",
+    is_flag=True,
+    envvar="MESHKIT_CHAOS_ALLOW_LOAD",
+    show_envvar=True,
+    help="Allow request loads to send more than 100 requests a second to a system that meshkit-chaos did not deploy.",
 )
 ALLOW_CORDON = click.option(
     "--allow-cordon",

@@ -11,7 +11,7 @@ import sys
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -28,11 +28,20 @@ from meshkit_chaos.slo.json_codec import encode
 
 def deploying(file: Path) -> Callable[[], AbstractAsyncContextManager[Environment]]:
     """Return a function for ``Case.open`` that deploys the environment file afresh, with its commands allowed."""
+    return _Deployment(file)
+
+
+@dataclass(frozen=True, slots=True)
+class _Deployment:
+    """Deploys an environment file, prepared for ``actions``. A power loss, for example, needs disks that are made for it."""
+
+    file: Path
+    actions: frozenset[str] = frozenset()
 
     @asynccontextmanager
-    async def deploy() -> AsyncIterator[Environment]:
+    async def __call__(self) -> AsyncIterator[Environment]:
         """Deploy the environment in a temporary directory, provide it, and tear it down afterwards."""
-        description = load_environment_file(file)
+        description = load_environment_file(self.file)
         with tempfile.TemporaryDirectory(prefix="meshkit-chaos-conformance-") as folder:
             request = EnvironmentRequest(
                 description=description,
@@ -41,6 +50,7 @@ def deploying(file: Path) -> Callable[[], AbstractAsyncContextManager[Environmen
                 marker=ulid(SystemClock()),
                 variables={},
                 may_run=build_allowlist(environment_commands(description)),
+                actions=self.actions,
             )
             environment = load_driver(description).prepare_deployment(request)
             try:
@@ -49,8 +59,6 @@ def deploying(file: Path) -> Callable[[], AbstractAsyncContextManager[Environmen
             finally:
                 await environment.teardown()
                 await environment.close()
-
-    return deploy
 
 
 _FAULT_DURATION: Final = Duration(60 * 10**9)
@@ -83,6 +91,10 @@ class Case:
     run: Callable[[Coroutine[Any, Any, None]], object] = asyncio.run
     within_s: float = 5.0
     tolls: bool = True
+
+    def __post_init__(self) -> None:
+        if self.fault is not None and isinstance(self.open, _Deployment):
+            object.__setattr__(self, "open", replace(self.open, actions=self.fault.given(self.parameters).levers))
 
     def aim(self, environment: Environment) -> Aim:
         """Return the targets and parameters for injecting the case's fault, as a run would build them."""

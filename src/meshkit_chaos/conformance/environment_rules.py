@@ -45,7 +45,7 @@ from meshkit_chaos.faults import (
     condition_name,
     lever_name,
 )
-from meshkit_chaos.faults.conditions import FileDamage, PowerLoss
+from meshkit_chaos.faults.conditions import FileDamage, PowerLoss, ProxyFault
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.slo import Duration
 
@@ -86,7 +86,7 @@ def _mild_condition_calls(member: str) -> Iterator[tuple[Impose, Lift]]:
 
 
 def _system_specific_calls(member: str) -> Iterator[tuple[Impose, Lift]]:
-    """Yield example calls that apply and remove the faults that need a specific program, file, custom action or node.
+    """Yield example calls that apply and remove the faults that need a specific program, file, custom action, node or proxy.
 
     The names in them are placeholders. Only a conformance case with that specific fault can really inject these.
     """
@@ -97,6 +97,7 @@ def _system_specific_calls(member: str) -> Iterator[tuple[Impose, Lift]]:
         NodeDrain(scope="node"),
         PowerLoss(),
         FileDamage(path="no-such-file", damage="delete"),
+        ProxyFault(action="hang"),
     )
 
 

@@ -28,8 +28,6 @@ command:
   - ${joined.cluster}
   - --initial-cluster-state
   - new
-  - --initial-cluster-token
-  - etcd-lab
   - --logger
   - zap
   - --log-level

@@ -17,7 +17,7 @@ from meshkit_chaos.plan import Capabilities, Placement, Plan
 from meshkit_chaos.scenario.environment.settings import VersionSettings
 from meshkit_chaos.scenario.model import FaultStep
 from meshkit_chaos.slo import Check, CheckResult, Duration
-from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted
+from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted, RequestsCounted
 
 if TYPE_CHECKING:  # every run waits for its watchdog, which imports this
     import httpx2
@@ -133,6 +133,15 @@ class RunsWorkloads(Protocol):
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a new client for the workload. Nothing is contacted yet."""
+        ...
+
+
+@runtime_checkable
+class CountsRequests(Protocol):
+    """An environment that can have proxies."""
+
+    async def count_requests(self) -> list[RequestsCounted]:
+        """Return the current counters of each proxy. Raises EnvironmentProblem if one is not running."""
         ...
 
 

@@ -12,7 +12,7 @@ from functools import cache
 from types import MappingProxyType
 from typing import Final, get_args
 
-from meshkit_chaos.base.entry_points import installed_plugins, is_installed, load_plugin
+from meshkit_chaos.base.entry_points import installed_plugins, is_installed, load_all_plugins, load_plugin
 from meshkit_chaos.base.errors import PluginError
 from meshkit_chaos.faults.builtin.certificates import CERTIFICATE_FAULTS
 from meshkit_chaos.faults.builtin.clocks import CLOCK_FAULTS
@@ -21,6 +21,7 @@ from meshkit_chaos.faults.builtin.network import NETWORK_FAULTS
 from meshkit_chaos.faults.builtin.node_drains import DRAIN_FAULTS
 from meshkit_chaos.faults.builtin.pressure import PRESSURE_FAULTS
 from meshkit_chaos.faults.builtin.processes import PROCESS_FAULTS
+from meshkit_chaos.faults.builtin.requests import REQUEST_FAULTS
 from meshkit_chaos.faults.builtin.storage import STORAGE_FAULTS
 from meshkit_chaos.faults.builtin.upgrade import ROLLOUT, UPGRADE
 from meshkit_chaos.faults.guards import guard_plugin_fault
@@ -34,6 +35,7 @@ BUILT_IN_FAULTS: Final[Mapping[str, Fault]] = MappingProxyType(
             PROCESS_FAULTS,
             (ROLLOUT, UPGRADE),
             NETWORK_FAULTS,
+            REQUEST_FAULTS,
             PRESSURE_FAULTS,
             STORAGE_FAULTS,
             CLOCK_FAULTS,
@@ -64,6 +66,17 @@ class _Catalogue(Mapping[str, Fault]):
 
 
 CATALOGUE: Final[Mapping[str, Fault]] = _Catalogue()
+
+
+def all_faults() -> dict[str, Fault]:
+    """Return the built-in faults and those of all working plug-ins, by kind."""
+
+    def load(kind: str) -> Fault:
+        if error := plugin_error(kind):
+            raise error
+        return CATALOGUE[kind]
+
+    return {**BUILT_IN_FAULTS, **load_all_plugins("faults", load, built_in=BUILT_IN_FAULTS)}
 
 
 def plugin_error(kind: str) -> PluginError | None:

@@ -63,6 +63,8 @@ class Figure(StrEnum):
     """1 if the marker is on the disk after a power loss."""
     FILES_WRITTEN = "files written"
     FILES_DAMAGED = "files damaged"
+    REQUESTS_SEEN = "requests seen"
+    REQUESTS_AFFECTED = "requests affected"
 
 
 ConditionName = Literal[
@@ -78,12 +80,16 @@ ConditionName = Literal[
     "drain-node",
     "discard-unsynced",
     "damage-file",
+    "proxy-fault",
 ]
 DESTRUCTIVE_CONDITIONS: Final[tuple[ConditionName, ...]] = ("discard-unsynced", "damage-file")
 """The conditions that destroy data, which lifting them does not bring back."""
 Damage = Literal["truncate", "flip-bits", "delete"]
 DrainScope = Literal["node", "zone"]
 ProcessAction = Literal["kill", "stop", "pause"]
+ProxyAction = Literal["delay", "reset", "refuse", "hang", "delay-response", "error", "cut"]
+REQUEST_ACTIONS: Final[tuple[ProxyAction, ...]] = ("delay-response", "error", "cut")
+"""The actions for which a proxy must find the requests in a connection."""
 
 
 CertificateVariant = Literal["expired", "rotated", "wrong-name", "other-authority"]
@@ -191,6 +197,23 @@ class FileDamage(Struct, frozen=True, kw_only=True, tag_field="condition", tag="
     seed: int = 0
 
 
+class ProxyFault(Struct, frozen=True, kw_only=True, omit_defaults=True, tag_field="condition", tag="proxy-fault"):
+    """A fault in the proxy in front of a member or dependency.
+
+    An action on requests affects the ``share`` of those that match ``method``, ``path`` and ``header``, chosen by ``seed``.
+    """
+
+    action: ProxyAction
+    delay: Duration = Duration(0)
+    status: int = 0
+    grpc_status: int = 0
+    share: float = 1.0
+    method: str = ""
+    path: str = ""
+    header: str = ""
+    seed: int = 0
+
+
 Condition = (
     DescriptorLimit
     | CpuLimit
@@ -204,6 +227,7 @@ Condition = (
     | NodeDrain
     | PowerLoss
     | FileDamage
+    | ProxyFault
 )
 
 CONDITION_NAMES: Final[tuple[ConditionName, ...]] = tuple(name for name in get_args(ConditionName) if name != "drain-node")
@@ -232,6 +256,8 @@ def may_be_stricter(other: Condition, limit: Condition) -> bool:
             return isinstance(other, MemoryLimit) and (other.more < limit.more or other.growth < limit.growth)
         case IoLimit():
             return isinstance(other, IoLimit) and (other.size < limit.size or other.operations < limit.operations)
+        case ProxyFault():
+            return False
         case MovedClock() | OtherCertificate() | ProcessHit() | NamedLever() | NodeDrain() | PowerLoss() | FileDamage():
             return False
         case _:

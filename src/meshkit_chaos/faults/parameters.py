@@ -30,6 +30,7 @@ ParameterType = Literal[
     "program",
     "pattern",
     "glob",
+    "status",
 ]
 
 _RATE: Final = re.compile(r"\s*(\d+(?:\.\d+)?)\s*(bit|kbit|mbit|gbit)\s*")
@@ -45,6 +46,7 @@ _TYPE_DESCRIPTIONS: Final = {
     "integer": "an integer",
     "number": "a number",
     "flag": "true or false",
+    "status": "an HTTP error status from 400 to 599",
     "port": "the name of a port, such as client",
     "names": "comma-separated names, such as node-2, node-3",
     "lever": "the name of a custom action, such as drain",
@@ -131,7 +133,8 @@ class Parameter:
     The type determines how values are written: ``duration`` (``5s``), ``ratio`` (``5%``), ``rate`` (``10mbit``, in bits per
     second), ``size`` (``64mb``), ``integer``, ``number``, ``choice`` (one of ``choices``), ``flag`` (``true`` or ``false``),
     ``port`` and ``lever`` (names from the environment file), ``names`` (comma-separated members, clients and roles),
-    ``program`` (a program name), ``pattern`` (a regular expression) or ``glob`` (files in a member's directory).
+    ``program`` (a program name), ``pattern`` (a regular expression), ``glob`` (files in a member's directory) or
+    ``status`` (an HTTP error status).
 
     Limits are inclusive, and are in seconds, a share from 0 to 1, bits per second, or bytes. A parameter without a default is
     required, unless it is ``optional``. ``gentler`` states whether a smaller or a larger value does less harm.
@@ -150,7 +153,7 @@ class Parameter:
     @property
     def has_degrees(self) -> bool:
         """Whether the fault parameter is numeric, so that its values can be ordered and interpolated."""
-        return self.type not in {"choice", "flag", *_TEXT_VALIDATORS}
+        return self.type not in {"choice", "flag", "status", *_TEXT_VALIDATORS}
 
     def number(self, value: ParameterValue) -> float:
         """Convert a value to a number in the parameter's unit: seconds, a share, bits per second or bytes.
@@ -171,7 +174,7 @@ class Parameter:
             return _PARSERS[self.type](value)
         if isinstance(value, str | bool) or self.type in {*_PARSERS, "flag"}:
             raise ValueError(f"expected {_TYPE_DESCRIPTIONS[self.type]}, got {_describe_value(value)}")
-        if self.type == "integer" and value != int(value):
+        if (self.type == "integer" and value != int(value)) or (self.type == "status" and value not in range(400, 600)):
             raise ValueError(f"expected {_TYPE_DESCRIPTIONS[self.type]}, got {_describe_value(value)}")
         return value
 
@@ -202,7 +205,7 @@ class Parameter:
                 return self.choices[int(number)]
             case "flag":
                 return "true" if number else "false"
-            case "integer" | "number" | "port" | "names" | "lever" | "program" | "pattern" | "glob":
+            case "integer" | "number" | "port" | "names" | "lever" | "program" | "pattern" | "glob" | "status":
                 return f"{number:g}"
             case _:
                 assert_never(self.type)
@@ -271,7 +274,8 @@ def meant(parameter: Parameter, value: ParameterValue) -> str:
 def _candidate_spellings(parameter: Parameter, value: ParameterValue) -> Iterator[str]:
     """Yield possible corrections of a parameter value, without checking that they are valid."""
     if parameter.type == "choice":
-        yield from difflib.get_close_matches(str(value), parameter.choices, n=1)
+        choices = {choice.lower(): choice for choice in parameter.choices}
+        yield from map(choices.__getitem__, difflib.get_close_matches(str(value).lower(), choices, n=1))
     if parameter.type == "flag":
         yield from (flag for flag, words in _FLAGS.items() if str(value).lower().removesuffix(".0") in words)
     if isinstance(value, bool) or parameter.type not in _DEFAULT_UNITS:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable
 from typing import Final
 
-from msgspec import Struct, structs
+from msgspec import Struct
 
 from meshkit_chaos.base.formatting import format_count
 from meshkit_chaos.gate.decision.evaluate import evaluate_gate
@@ -71,7 +71,6 @@ def run_backtest(reader: HistoryReader, policy: Policy, *, since: int | None, hi
     for pipeline in reversed(_group_into_pipelines(reader, policy, reader.invocations(since=since))):
         last = pipeline.last
         subject = Subject(pairs=last.subject, digests=tuple(sorted(set[str]().union(*pipeline.digests.values()))))
-        subject = structs.replace(subject, digests=()) if policy.match == "commit" else subject
         if not subject.known(policy.match):
             unknown += 1
             continue
@@ -105,7 +104,8 @@ def _group_into_pipelines(reader: HistoryReader, policy: Policy, invocations: It
     for invocation in invocations:
         labels = build_labels(invocation)
         build = (labels["commit"], labels.get("branch")) if "commit" in labels else frozenset(labels.items())
-        later, digests = by_build.get(build), _deployed_digests(reader, invocation)
+        later = by_build.get(build)
+        digests = {} if policy.match == "commit" else _deployed_digests(reader, invocation)
         rebuilt = later is not None and any(later.digests.get(key, own) != own for key, own in digests.items())
         identified = not rebuilt if policy.match == "digest" else "commit" in labels
         if later is not None and identified and is_same_fanout(invocation, later.last):
@@ -118,7 +118,7 @@ def _group_into_pipelines(reader: HistoryReader, policy: Policy, invocations: It
 
 def _deployed_digests(reader: HistoryReader, invocation: PastInvocation) -> dict[tuple[str, str], set[str]]:
     """Return the digests of the binaries that an invocation's runs deployed, by cluster and scenario."""
-    query = ResultQuery(scenarios=invocation.announced, since=invocation.at, before=invocation.at + 1)
+    query = ResultQuery(since=invocation.at, before=invocation.at + 1)
     return {
         (cluster_of(result), result.scenario): digests
         for result in reader.results(query)

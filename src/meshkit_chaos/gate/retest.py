@@ -113,6 +113,8 @@ def _plan_retest(git: GitScenarios, chosen: Sequence[DefinedScenario], given: st
         logger.warning(f"warning: another version of {file} defines {format_list(sorted(left))}; name them in a second run")
     first = scenarios[0]
     files = {file: git.checkout.read(first.commit, file) or b""}
+    if defining := git.load_files(first.commit).get(file):
+        files |= {name: git.checkout.read(first.commit, name) or b"" for name in defining.rule_files}
     wanted = given or first.environment
     path, own = git.path_in_build(wanted), {one.environment for one in git.scenarios_at(git.build)} - {""}
     path = own.pop() if len(own) == 1 and not given and path not in git.list_files(git.build) else path

@@ -67,7 +67,9 @@ def _list_jobs(project: ProjectSettings, ref: str | None) -> ProjectJobs:
     scenarios: dict[str, frozenset[str]] = {}
     for name in map(posixpath.normpath, project.scenarios):
         data = _read(project.folder, name, ref)
-        loaded = load_scenarios(data, path=name).value if data else None
+        loaded = (
+            load_scenarios(data, path=name, read_file=lambda other: _read(project.folder, other, ref)).value if data else None
+        )
         if loaded is None:
             if data or project.scenarios != (SCENARIOS,):
                 files[name] = ""

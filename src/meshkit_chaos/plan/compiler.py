@@ -238,7 +238,7 @@ class _StepCompiler:
             changed = structs.replace(step, parameters={**given, ramp.parameter: value})
             self.nodes.append(AdjustNode(id=f"{name}.ramp.{number}", after=last, injection=name, step=changed))
             last = (f"{name}.ramp.{number}",)
-        return last
+        return self._add_hold(f"{name}.ramp.end", last, duration)  # the revert must not follow the final value at once
 
     def _add_reverts(self, step: RevertStep, after: Predecessors, suffix: str) -> Predecessors:
         """Add revert nodes, newest first, for the named step's injections in this repetition, or else for all of them."""

@@ -21,6 +21,7 @@ from meshkit_chaos.plan.overlapping_faults import (
     min_members_down,
     min_targets_at_once,
 )
+from meshkit_chaos.plan.proxy_checks import check_objectives_on_proxies, check_step_with_proxies
 from meshkit_chaos.plan.targets import blast_limit, candidates_of, excluded_from_targets, names_in_parameters
 from meshkit_chaos.plan.upgrades import find_upgrade_rejections
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
@@ -64,6 +65,7 @@ def find_plan_rejections(
         *_check_metrics_source(scenario, environment),
         *_check_workloads(scenario, environment),
         *_check_ready_probes(scenario, environment),
+        *check_objectives_on_proxies(scenario, environment),
     ]
     if (number := count_expanded_steps(scenario.steps)) > MAX_STEPS:
         return (*found, PlanRejection(reason=f"with all repetitions the run has {number} steps; expected at most {MAX_STEPS}"))
@@ -117,6 +119,8 @@ def _check_fault_steps(
             reason = f"{step.fault} drains nodes, which an environment of kind {environment.kind} does not have"
             hint = "use an environment of kind `kubernetes`, or the fault stop"
             yield PlanRejection(step=step.id, key="fault", reason=reason, hint=hint)
+        elif proxy_problems := tuple(check_step_with_proxies(step, fault, environment)):
+            yield from proxy_problems
         elif fault.levers.intersection(DESTRUCTIVE_CONDITIONS) - capabilities.all_levers:
             yield _reject_storage_fault(step, environment, capabilities)
         elif missing := sorted(fault.levers - capabilities.all_levers - UNLISTED_LEVERS):

@@ -1,4 +1,4 @@
-"""Find what needs the user's permission: cordoning nodes, destroying data, and writing to the system."""
+"""Find what needs the user's permission: cordoning nodes, destroying data, writing to the system, and heavy loads."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ from meshkit_chaos.slo import Indicator
 from meshkit_chaos.slo.probe import ActiveCheck, HttpCheck
 
 CORDON_RISK: Final = "a cordon also keeps the new pods of other workloads from being scheduled on the node"
+MODEST_RATE: Final = 100
+"""The requests a second that a scenario may send to any system without permission."""
 
 
 def find_cordoning_scenarios(scenarios: Iterable[Scenario]) -> list[str]:
@@ -46,6 +48,11 @@ def reject_data_destruction(scenario: Scenario, environment_id: str) -> None:
             f"scenario {scenario.id} cannot run in the persistent environment {environment_id}, because {faults} would "
             "destroy its data; pass the environment's file to --env, so that the run deploys its own members"
         )
+
+
+def find_heavy_loads(scenarios: Iterable[Scenario]) -> list[str]:
+    """Return the ids of the scenarios whose request loads together exceed the modest rate."""
+    return [one.id for one in scenarios if sum(each.load.rate for each in one.workloads if each.load) > MODEST_RATE]
 
 
 def find_writers(scenarios: Iterable[Scenario], environment: EnvironmentDescription) -> list[str]:

@@ -189,7 +189,9 @@ def _describe_other_objectives(repetition: Repetition, runs: Sequence[Verdict], 
         for finding in (one for one in findings if one.verdict == verdict):
             history = finding.history
             is_open = verdict == "fail" or (verdict != "pass" and repetition.objectives.get(finding.id) != "pass")
-            if (history and history.anomalies) or (is_open and (repetition.verdict == "fail" or history or finding.excused)):
+            if (history and history.anomalies) or (
+                is_open and (repetition.verdict == "fail" or history or finding.requests or finding.growth or finding.excused)
+            ):
                 lines.setdefault(finding.id, f"{label}: {one_line(finding.sentence)}")
     for finding in (one for one in findings if one.verdict == "pass" and one.history and one.history.untested):
         lines.setdefault(finding.id, f"note: {one_line(finding.sentence)}")

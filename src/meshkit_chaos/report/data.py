@@ -73,13 +73,13 @@ class InvocationReport:
     """The data for reporting a whole invocation.
 
     ``file``: the path of the scenario file, as the user gave it. ``recover``: the command that restores a dirty environment.
-    ``env_option``: the value of ``--env``, if any.
+    ``target_options``: the arguments that select the environment and allow what the run did.
     """
 
     invocation: InvocationVerdict
     runs: tuple[RunReport, ...] = ()
     file: str = "chaos-scenarios.yaml"
-    env_option: str = ""
+    target_options: tuple[str, ...] = ()
     recover: str = "meshkit-chaos recover"
 
 

@@ -287,8 +287,12 @@ _SAFETY_DESCRIBERS: Final[dict[type, _Describer]] = {
     ev.SamplesFlushed: lambda e: EventDescription(
         "samples", f"{format_count(e.samples, 'sample')} from {format_count(e.rounds, 'scrape')}, {e.bytes} bytes", "noise"
     ),
+    ev.RequestsCounted: lambda e: EventDescription("proxy", f"{e.requests:,} counted for {e.service}", "noise"),
     ev.OperationsFlushed: lambda e: EventDescription(
         "operations", f"{format_count(e.events, 'event')} of {e.workload}", "noise"
+    ),
+    ev.RequestsFlushed: lambda e: EventDescription(
+        "requests", f"{format_count(e.requests, 'request')} of {e.workload}", "noise"
     ),
     ev.FinalReadStarted: lambda _: EventDescription("workload", "reading the final state", "main"),
     ev.WorkloadFinished: lambda e: EventDescription(

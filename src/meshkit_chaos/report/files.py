@@ -38,7 +38,7 @@ def build_report_renderers(results: Results, *, recover_command: str) -> dict[st
             invocation=results.verdict,
             runs=build_run_reports(),
             file=results.started.file,
-            env_option=results.started.env_option,
+            target_options=results.started.target_options,
             recover=recover_command,
         )
 
@@ -46,7 +46,7 @@ def build_report_renderers(results: Results, *, recover_command: str) -> dict[st
         "verdict.json": lambda: encode_verdict(results.verdict),
         "junit.xml": lambda: junit_xml(results.verdict, durations=run_durations(build_run_reports())),
         "summary.md": lambda: render_summary(
-            results.verdict, file=results.started.file, env_option=results.started.env_option, recover=recover_command
+            results.verdict, file=results.started.file, target_options=results.started.target_options, recover=recover_command
         ).encode(),
         "report.html": lambda: render_html_report(build_invocation_report()).encode(),
     }

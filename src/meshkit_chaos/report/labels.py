@@ -189,10 +189,10 @@ def explain_run_verdict(verdict: Verdict) -> str:
     return f"{format_count(met, 'objective')} met, {format_count(held, 'validity check')} passed"
 
 
-def format_repro_command(file: str, verdict: Verdict, env_option: str = "") -> str:
+def format_repro_command(file: str, verdict: Verdict, target_options: tuple[str, ...] = ()) -> str:
     """Return the shell command that repeats a run with the same environment, seed, variables and injection offset."""
     argv = ["meshkit-chaos", "run", one_line(verdict.scenario), "--file", one_line(file), "--seed", str(verdict.seed)]
-    argv += ["--env", one_line(env_option)] if env_option else []
+    argv += map(one_line, target_options)
     for name in verdict.given:
         argv += ["--var", escape_unprintable(f"{name}={verdict.variables.get(name, '')}")]
     argv += ["--offset", str(Duration(verdict.moment))] if verdict.moment is not None else []

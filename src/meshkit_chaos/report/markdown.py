@@ -46,13 +46,13 @@ def render_summary(
     invocation: InvocationVerdict,
     *,
     file: str = "chaos-scenarios.yaml",
-    env_option: str = "",
+    target_options: tuple[str, ...] = (),
     recover: str = "meshkit-chaos recover",
     budget: int = 60_000,
 ) -> str:
     """Render an invocation's results as Markdown of at most ``budget`` characters.
 
-    ``file`` and ``env_option`` are the files to name in commands, and ``recover`` is the command that restores a dirty
+    ``file`` and ``target_options`` are repeated in commands, and ``recover`` is the command that restores a dirty
     environment. Raises ValueError if ``budget`` is below ``MIN_BUDGET``.
     """
     if budget < MIN_BUDGET:
@@ -63,7 +63,7 @@ def render_summary(
     sections = [
         text
         for repetition in ordered
-        if (text := _details_section(repetition, invocation=invocation, file=file, env_option=env_option))
+        if (text := _details_section(repetition, invocation=invocation, file=file, target_options=target_options))
     ]
     sections += (
         f"Note on {markdown_code(truncate(one_line(repetition.scenario), 80))}: {_escape_cell(problem, _MAX_SENTENCE_LENGTH)}"
@@ -166,7 +166,9 @@ def _escape_cell(text: str, width: int = _MAX_CELL_LENGTH) -> str:
     return escape_markdown(truncate(one_line(text), width))
 
 
-def _details_section(repetition: Repetition, *, invocation: InvocationVerdict, file: str, env_option: str) -> str:
+def _details_section(
+    repetition: Repetition, *, invocation: InvocationVerdict, file: str, target_options: tuple[str, ...]
+) -> str:
     """Return the Markdown section with a scenario's runs and findings, or "" if all of them passed."""
     runs = _runs_of(invocation, repetition)
     if repetition.verdict == "pass" and not repetition.flaky and not list_attempts(runs):
@@ -190,15 +192,15 @@ def _details_section(repetition: Repetition, *, invocation: InvocationVerdict, f
     elif not runs:
         lines += ["", "**No run has a result.**"]
     for run in runs:
-        lines += ["", *_run_lines(run, file=file, env_option=env_option)]
+        lines += ["", *_run_lines(run, file=file, target_options=target_options)]
     return "\n".join(lines)
 
 
-def _run_lines(run: Verdict, *, file: str, env_option: str) -> Iterable[str]:
+def _run_lines(run: Verdict, *, file: str, target_options: tuple[str, ...]) -> Iterable[str]:
     """Yield the Markdown lines for one run: its verdict, its reproduction command, and its non-passing findings."""
     yield (
         f"Run {markdown_code(run.run)}: **{VERDICT_LABELS[run.verdict].lower()}**, {OUTCOME_LABELS[run.outcome]}, "
-        f"environment {run.environment}, {markdown_code(truncate(format_repro_command(file, run, env_option), 400))}"
+        f"environment {run.environment}, {markdown_code(truncate(format_repro_command(file, run, target_options), 400))}"
     )
     yield ""
     findings = counting_findings(run)

@@ -53,10 +53,13 @@ from meshkit_chaos.verdict.validity.environment import complete_teardown_evidenc
 DEFAULT_RETRIES: Final = 2
 
 
-def choose_next_run(repeats: Repeats, runs: Sequence[Verdict], *, retries: int) -> Literal["retry", "repeat", "stop"]:
+def choose_next_run(
+    repeats: Repeats, runs: Sequence[Verdict], *, retries: int, had_neighbours: bool = False
+) -> Literal["retry", "repeat", "stop"]:
     """Return what follows a scenario's runs so far. A retry has the seed, and so the injection offset, of the last run.
 
     ``retries`` limits how many undecided runs are replaced. The passes that clear an excused miss do not count towards it.
+    A run that ``had_neighbours`` on a busy machine is replaced whatever left it undecided: the load was our own.
     """
     if decide_scenario(repeats, runs)[0].state == "decided":
         return "stop"
@@ -64,7 +67,8 @@ def choose_next_run(repeats: Repeats, runs: Sequence[Verdict], *, retries: int) 
     if last.verdict in ("pass", "fail"):
         should_retry = retries > 0 and (last.moment or 0) in offsets_to_clear(runs)
     else:
-        should_retry = undecided <= retries and may_be_retried(last)
+        is_crowded = had_neighbours and bool(last.busy) and all(finding.verdict != "fail" for finding in last.findings)
+        should_retry = undecided <= retries and (is_crowded or may_be_retried(last))
     if should_retry and last.environment != "dirty":
         return "retry"
     has_repeats_left = len({run.seed for run in runs}) < repeats.up_to
@@ -259,7 +263,8 @@ def _run_scenario(
         if campaign.search is None:
             known = campaign.request.known_failures.get(scenario.id, ())
             blocking = [without_objectives(earlier, known) for earlier in verdicts]
-            following = choose_next_run(scenario.repeats, blocking, retries=_count_retries(campaign, scenario))
+            retries = _count_retries(campaign, scenario)
+            following = choose_next_run(scenario.repeats, blocking, retries=retries, had_neighbours=turn.had_neighbours)
             if campaign.once or following == "stop":
                 return ""
             is_retry = following == "retry"

@@ -41,7 +41,7 @@ from meshkit_chaos.run.targets.persistent import PersistentRunTarget
 from meshkit_chaos.run.targets.tested_commit import identify_tested_files
 from meshkit_chaos.scenario.model import Repeats, Scenario, ScenarioFile
 from meshkit_chaos.scenario.project.settings import Jobs
-from meshkit_chaos.scenario.selection import select_scenarios, selection_filter
+from meshkit_chaos.scenario.selection import select_scenarios, selection_filter, warn_of_unknown_tags
 from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.invocation_log import DEFAULT_RESULTS, LOG
 from meshkit_chaos.verdict.model import InvocationVerdict
@@ -101,6 +101,7 @@ def _choose_pool(jobs: Jobs, target: RunTarget, lease: HeldLease | None) -> JobP
 
 def _select(file: ScenarioFile, selection: Selection) -> tuple[Scenario, ...]:
     chosen = select_scenarios(file.scenarios, patterns=selection.patterns, tags=selection.tags)
+    warn_of_unknown_tags(file.scenarios, selection.tags)
     if not chosen:
         known = ", ".join(scenario.id for scenario in file.scenarios)
         raise CannotRun(f"nothing was run: the selection matches none of {known}")

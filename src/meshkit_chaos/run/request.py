@@ -76,6 +76,7 @@ class Permissions:
     writes: bool = False
     upgrade: bool = False
     cordon: bool = False
+    load: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -47,6 +48,10 @@ def read_if_possible(path: str) -> bytes | None:
         return None
 
 
+parse_scenarios: Final = partial(load_scenarios, read_file=read_if_possible)
+"""Loads the content of a scenario file whose ``path`` is on disk, where its rule files are too."""
+
+
 def read_environment_sources(file: Path) -> dict[str, bytes]:
     """Return the content of an environment file and of the files that it extends, by path. Raises UsageError."""
     return merge_with_bases(read_document(file), path=str(file), read_base=read_if_possible).sources
@@ -62,7 +67,7 @@ def load_environment_if_valid(file: Path) -> EnvironmentDescription | None:
 def load_sibling_labels(file: Path) -> ScenarioLabels | None:
     """Return the owners, modules and tags in the scenario file next to ``file``, or None if it is missing or invalid."""
     scenario_file = file.parent / SCENARIOS
-    value = load_scenarios(read_document(scenario_file), path=str(scenario_file)).value if scenario_file.is_file() else None
+    value = parse_scenarios(read_document(scenario_file), path=str(scenario_file)).value if scenario_file.is_file() else None
     return collect_scenario_labels(value.scenarios) if value is not None else None
 
 
@@ -80,7 +85,7 @@ def load_scenarios_and_environment(
         raise UsageError(f"{file} does not name an environment", hint="add `environment: FILE` to it, or pass --env FILE")
     sources = read_environment_sources(environment_file)
     loaded_environment = load_environment(sources[str(environment_file)], path=str(environment_file), read_base=sources.get)
-    loaded = load_scenarios(data, path=str(file), environment=loaded_environment.value, is_selected=is_selected)
+    loaded = parse_scenarios(data, path=str(file), environment=loaded_environment.value, is_selected=is_selected)
     problems = (*loaded_environment.problems, *loaded.problems)
     if loaded_environment.value is None or loaded.value is None:
         raise build_document_error(problems, {**sources, str(file): data})
@@ -115,7 +120,7 @@ def load_scenarios_for(
 ) -> ScenarioFile:
     """Load a scenario file for a known environment. Raises DocumentError with every problem."""
     data = read_document(file)
-    loaded = load_scenarios(data, path=str(file), environment=environment, is_selected=is_selected)
+    loaded = parse_scenarios(data, path=str(file), environment=environment, is_selected=is_selected)
     if loaded.value is None:
         raise build_document_error(loaded.problems, {str(file): data})
     return loaded.value
@@ -126,7 +131,7 @@ def named_environment_file(file: Path, data: bytes) -> Path | None:
 
     The name is relative to the scenario file. Raises DocumentError if the scenario file is invalid.
     """
-    loaded = load_scenarios(data, path=str(file))
+    loaded = parse_scenarios(data, path=str(file))
     if loaded.value is None:
         raise build_document_error(loaded.problems, {str(file): data})
     return file.parent / loaded.value.environment if loaded.value.environment else None

@@ -6,15 +6,18 @@ The schema covers only structure. References, queries and the fit with an enviro
 from __future__ import annotations
 
 import json
-from collections import ChainMap
-from collections.abc import Iterator
 from functools import cache
 from typing import Any, Final, Literal
 
+from pydantic.json_schema import GenerateJsonSchema
+from pydantic_core.core_schema import ModelSchema
+
+from meshkit_chaos.base.entry_points import load_all_plugins
+from meshkit_chaos.faults.catalogue import all_faults
 from meshkit_chaos.scenario.environment_kinds.registry import KINDS, file_format_of
 from meshkit_chaos.scenario.environment_kinds.selection import describe_kinds
-from meshkit_chaos.scenario.schema.checks import CheckText
-from meshkit_chaos.scenario.schema.scenarios import ProbeText, ScenariosText
+from meshkit_chaos.scenario.fault_schema import describe_faults
+from meshkit_chaos.scenario.schema.scenarios import ScenariosText
 from meshkit_chaos.scenario.testing.schema import TestsText
 from meshkit_chaos.scenario.yaml.field_types import TYPE_TITLE_KEY
 from meshkit_chaos.scenario.yaml.strict_model import StrictModel
@@ -25,7 +28,14 @@ _MODELS: Final[dict[str, type[StrictModel]]] = {
     "tests": TestsText,
 }
 _ANNOTATION_KEYWORDS: Final = ("description", "examples", "default")
-_CHECK_MODELS: Final = ("CheckText", "DrainText", "ProbeText", "ReadyText", "SightingText")
+
+
+class _SchemaGenerator(GenerateJsonSchema):
+    """Adds ``oneOf`` to the schema of each model that requires exactly one of several keys."""
+
+    def model_schema(self, schema: ModelSchema) -> dict[str, Any]:
+        keys = getattr(schema["cls"], "ONE_OF", ()) or getattr(schema["cls"], "CHECKS", ())
+        return super().model_schema(schema) | ({"oneOf": [{"required": [key]} for key in keys]} if keys else {})
 
 
 def _definition_name(model: str) -> str:
@@ -33,17 +43,13 @@ def _definition_name(model: str) -> str:
     return model.removesuffix("Text")
 
 
-def json_schema(document: DocumentKind) -> dict[str, Any]:
-    """Return the JSON Schema of scenario, environment or test files, as plain JSON values."""
+def json_schema(document: DocumentKind, *, plugins: bool = False) -> dict[str, Any]:
+    """Return the JSON Schema of the keys of scenario, environment or test files, optionally with those of plug-ins."""
     title = f"meshkit-chaos {document}"
-    schema = model_schema(_MODELS[document], title=title) if document in _MODELS else _environment_schema(title)
+    schema = (
+        model_schema(_MODELS[document], title=title) if document in _MODELS else _environment_schema(title, plugins=plugins)
+    )
     definitions = schema["definitions"]
-    for name in _CHECK_MODELS:
-        if (check := definitions.get(_definition_name(name))) is not None:
-            check["oneOf"] = [{"required": [key]} for key in (ProbeText if name == "ProbeText" else CheckText).CHECKS]
-    for name, keys in _alternative_keys(StrictModel):
-        if (found := definitions.get(name)) is not None:
-            found["oneOf"] = [{"required": [key]} for key in keys]
     if (tcp := definitions.get("Tcp")) is not None:
         tcp["dependencies"] = {"send": ["expect"], "until": ["expect"], "binary": ["expect"]}
         for name in ("expect", "until"):
@@ -54,8 +60,13 @@ def json_schema(document: DocumentKind) -> dict[str, Any]:
 
 
 def editor_schema(document: DocumentKind) -> dict[str, Any]:
-    """Return the schema that files are validated with. With ``extends`` or ``abstract``, a top-level mapping may lack keys."""
-    schema = json_schema(document)
+    """Return the schema that files are validated with, which also knows the faults and the installed plug-ins.
+
+    With ``extends`` or ``abstract``, a top-level mapping may lack keys.
+    """
+    schema = json_schema(document, plugins=True)
+    if "Fault" in schema["definitions"]:
+        describe_faults(schema["definitions"]["Fault"], all_faults())
     if document != "environment":
         return schema
     complete = schema["else"]["properties"] = {}
@@ -67,20 +78,16 @@ def editor_schema(document: DocumentKind) -> dict[str, Any]:
     return schema
 
 
-def _alternative_keys(model: type[StrictModel]) -> Iterator[tuple[str, tuple[str, ...]]]:
-    """Yield each subclass of a YAML model that requires exactly one of several keys, for its ``oneOf`` in JSON Schema.
-
-    Each item is the name of the subclass's schema definition, with those keys.
-    """
-    for subclass in model.__subclasses__():
-        if keys := getattr(subclass, "ONE_OF", ()):
-            yield _definition_name(subclass.__name__), keys
-        yield from _alternative_keys(subclass)
-
-
-def _environment_schema(title: str) -> dict[str, Any]:
+def _environment_schema(title: str, *, plugins: bool) -> dict[str, Any]:
     """Return one schema with the keys of every environment kind. Lint reports keys that do not fit a file's kind."""
-    schemas = [model_schema(file_format_of(name).grammar, title=title) for name in KINDS]
+
+    def kind_schema(name: str) -> dict[str, Any]:
+        return model_schema(file_format_of(name).grammar, title=title)
+
+    kinds = {name: kind_schema(name) for name in KINDS}
+    kinds |= load_all_plugins("environments", kind_schema, built_in=KINDS) if plugins else {}
+    definitions: dict[str, Any] = {}
+    schemas = [move_definitions(schema, definitions, owner=name) for name, schema in kinds.items()]
     keys = dict.fromkeys(key for schema in schemas for key in schema["properties"])
     properties = {
         key: _merge_key_schemas([schema["properties"][key] for schema in schemas if key in schema["properties"]])
@@ -88,12 +95,24 @@ def _environment_schema(title: str) -> dict[str, Any]:
     }
     return schemas[0] | {
         "description": "The whole file.",
-        "properties": properties | {"kind": {"description": describe_kinds(), "enum": list(KINDS), "type": "string"}},
+        "properties": properties | {"kind": {"description": describe_kinds(), "enum": list(kinds), "type": "string"}},
         "required": ["version"],
         "if": {"anyOf": [{"required": ["extends"]}, {"required": ["abstract"]}]},
         "else": {"required": [key for key in keys if all(key in schema["required"] for schema in schemas)]},
-        "definitions": dict(sorted(ChainMap(*(schema["definitions"] for schema in schemas)).items())),
+        "definitions": dict(sorted(definitions.items())),
     }
+
+
+def move_definitions(schema: dict[str, Any], into: dict[str, Any], *, owner: str) -> dict[str, Any]:
+    """Return a schema without its definitions, which are added to ``into``. A name that is taken gets ``owner`` as prefix."""
+    renamed = {name: f"{owner}.{name}" for name, found in schema["definitions"].items() if into.get(name, found) != found}
+    text = json.dumps(schema)
+    for old, new in renamed.items():
+        text = text.replace(f'"#/definitions/{old}"', f'"#/definitions/{new}"')
+    moved: dict[str, Any] = json.loads(text)
+    for name, definition in moved.pop("definitions").items():
+        into.setdefault(renamed.get(name, name), definition)
+    return moved
 
 
 def _merge_key_schemas(schemas: list[dict[str, Any]]) -> dict[str, Any]:
@@ -103,12 +122,12 @@ def _merge_key_schemas(schemas: list[dict[str, Any]]) -> dict[str, Any]:
     ]
     variants = [form for number, form in enumerate(variants) if form not in variants[:number]]
     notes = {keyword: value for keyword, value in schemas[0].items() if keyword in _ANNOTATION_KEYWORDS}
-    description = " ".join(dict.fromkeys(schema["description"] for schema in schemas))
+    description = " ".join(dict.fromkeys(schema["description"] for schema in schemas if "description" in schema))
     return (schemas[0] if len(variants) == 1 else notes | {"anyOf": variants}) | {"description": description}
 
 
 def model_schema(model: type[StrictModel], *, title: str) -> dict[str, Any]:
-    """Return the draft 7 JSON Schema of a model, without the constraints that pydantic cannot express."""
+    """Return the draft 7 JSON Schema of a model."""
     raw = json.loads(_pydantic_schema_json(model))
     definitions = {_definition_name(name): _to_draft_7(schema) for name, schema in sorted(raw.pop("$defs", {}).items())}
     body = _to_draft_7(raw)
@@ -119,7 +138,7 @@ def model_schema(model: type[StrictModel], *, title: str) -> dict[str, Any]:
 @cache
 def _pydantic_schema_json(model: type[StrictModel]) -> str:
     """Return pydantic's JSON Schema of a model as a string, so that callers cannot modify the cached value."""
-    return json.dumps(model.model_json_schema(ref_template="#/definitions/{model}"))
+    return json.dumps(model.model_json_schema(ref_template="#/definitions/{model}", schema_generator=_SchemaGenerator))
 
 
 def _to_draft_7(schema: Any) -> Any:

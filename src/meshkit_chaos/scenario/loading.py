@@ -7,6 +7,7 @@ once. The caller reads the file.
 from __future__ import annotations
 
 import hashlib
+import posixpath
 from dataclasses import replace
 from typing import Any
 
@@ -50,12 +51,14 @@ def load_scenarios(
     exported: ExportedSeries | None = None,
     find_rejections: RejectionFinder | None = None,
     is_selected: ScenarioFilter | None = None,
+    read_file: BaseReader = lambda _path: None,
 ) -> LoadResult[ScenarioFile]:
     """Parse, validate and lint a scenario file. Checks that need an environment run only if one is given.
 
     ``round_every`` is the scrape interval, by default the environment's or 200ms. Queries are checked against ``exported``, the
     series that a target exports. ``find_rejections`` finds reasons why a scenario cannot be planned, and is called only if
     there are no other errors. With ``is_selected``, only the selected scenarios have to fit the environment.
+    ``read_file`` reads the rule files that indicators name.
     """
     parsed = parse_yaml(data, path=path)
     if parsed.root is None:
@@ -67,7 +70,12 @@ def load_scenarios(
     if validated.text is not None:
         metrics = environment.metrics if environment is not None else None
         every = round_every or (metrics.every if metrics is not None else field_default(MetricsSettings.every))
-        context = LintContext(environment=environment, round_every=every, exported=exported)
+        context = LintContext(
+            environment=environment,
+            round_every=every,
+            exported=exported,
+            read_rules=lambda name: read_file(_beside(path, name)),
+        )
         drafts, indicators = _build_and_lint(validated, findings, context)
         if (
             is_selected is not None
@@ -89,9 +97,14 @@ def load_scenarios(
         scenarios=scenarios,
         was={draft.scenario.id: draft.text.was for draft in drafts if draft.text.was},
         indicators=indicators,
+        rule_files=tuple(dict.fromkeys(_beside(path, text.rules) for text in written.values() if text.rules)),
         good_when_down=tuple(name for name, text in written.items() if text.good_when_down),
     )
     return make_load_result(value, problems)
+
+
+def _beside(path: str, name: str) -> str:
+    return posixpath.normpath(posixpath.join(posixpath.dirname(path), name))
 
 
 def load_environment(

@@ -284,6 +284,7 @@ class ScenarioFile(Struct, frozen=True, kw_only=True):
     was: dict[str, str] = {}
     indicators: tuple[Indicator, ...] = ()
     good_when_down: tuple[str, ...] = ()
+    rule_files: tuple[str, ...] = ()
 
 
 # Assignment of a run's injections to the ``converge`` objectives that evaluate them, so that none is missed.

@@ -13,7 +13,7 @@ from typing import Final
 from meshkit_chaos.scenario.yaml.suggestions import close_names
 
 _REFERENCE: Final = re.compile(r"\$\{([^{}$\s]*)\}")
-NON_MEMBER_PREFIXES: Final = ("client.", "dependency.")
+NON_MEMBER_PREFIXES: Final = ("client.", "dependency.", "proxy.")
 MEMBER_TEMPLATES: Final = ("member.name", "member.index", "member.host", "member.dir", "environment.dir")
 MEMBER_TEMPLATES_OF_ANY_KIND: Final = (*MEMBER_TEMPLATES, "member.container", "member.pod", "member.namespace")
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Any, Final, assert_never
 
 import yaml
-from msgspec import structs
+from msgspec import UNSET, structs
 
 from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.scenario.lint.queries import probes_read_by
@@ -34,7 +34,7 @@ from meshkit_chaos.scenario.model import (
 from meshkit_chaos.scenario.yaml.bindings import field_default
 from meshkit_chaos.slo import Check, CommandCheck, Duration, HttpCheck, Indicator, Objective, Probe, Ratio, TcpCheck, promql
 from meshkit_chaos.slo.probe import ReadyCheck, WorkloadCheck
-from meshkit_chaos.slo.workload import Workload
+from meshkit_chaos.slo.workload import GrpcHealthCheck, Workload
 
 _LINE_WIDTH: Final = 110
 _ZERO_DURATION: Final = Duration(0)
@@ -84,7 +84,7 @@ def _referenced_indicators(scenario: Scenario) -> frozenset[str]:
             *scenario.steady_state.indicators,
             *required,
             *_awaited_indicators(scenario.steps),
-            *(objective.indicator for objective in scenario.objectives if not objective.on_workload),
+            *(objective.indicator for objective in scenario.objectives if objective.on_indicator),
             *(rail.indicator for rail in scenario.guard_rails),
             *scenario.rollback.verify,
         ]
@@ -163,6 +163,8 @@ def _dump_indicator(indicator: Indicator) -> YamlMapping:
         else:
             keys["probe"] = _dump_check(check) | _dump_schedule(indicator.probe)
             keys["probe"] |= {"fixed_rate": False} if indicator.probe.fixed_rate is False else {}
+    clauses = {"for": indicator.pending_for, "keep_firing_for": indicator.keep_firing_for}
+    keys |= {key: str(duration) for key, duration in clauses.items() if duration}
     keys |= _omit_default("state", kind=indicator.kind) | _omit_default("unknown", missing=indicator.missing)
     return keys | _omit_empty(description=indicator.description)
 
@@ -173,6 +175,10 @@ def _dump_schedule(sender: Probe | Workload) -> YamlMapping:
 
 
 def _dump_workload(workload: Workload) -> YamlMapping:
+    if workload.load:
+        check, schedule = workload.load.check, _omit_empty(**_dump_schedule(workload) | {"every": None})
+        request = {"grpc": _omit_empty(**structs.asdict(check))} if isinstance(check, GrpcHealthCheck) else _dump_request(check)
+        return {"model": workload.model, "rate": workload.load.rate} | request | schedule
     keys: YamlMapping = {"model": workload.model, "members": workload.members, "keys": workload.keys} | _dump_schedule(workload)
     keys |= {} if workload.members == "each" else {"clients": workload.clients}
     if workload.command:
@@ -247,6 +253,13 @@ def _dump_objective(objective: Objective) -> YamlMapping:
             keys |= _omit_default("0s", tolerate=str(objective.tolerate))
         case "consistent":
             keys |= _omit_default("0s", lose=str(objective.within))
+        case "amplification":
+            keys |= {"at_most": objective.factor}
+        case "serve":
+            failed = str(objective.failed_share) if objective.failed_share else objective.failed_count
+            latency = objective.latency and str(objective.latency)
+            keys |= _omit_empty(during=objective.during)
+            keys |= _omit_default(UNSET, failed=failed, latency=latency, percentile=objective.percentile)
         case _:
             assert_never(objective.form)
     return keys | _omit_default(False, informational=objective.informational)

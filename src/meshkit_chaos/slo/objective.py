@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.slo.probe import Probe
 from meshkit_chaos.slo.quantities import Duration, Ratio
@@ -14,7 +14,7 @@ from meshkit_chaos.slo.threshold import Band
 
 IndicatorKind = Literal["state", "event"]
 Missing = Literal["unknown", "skip"]
-Form = Literal["converge", "recover", "stay", "always", "consistent"]
+Form = Literal["converge", "recover", "stay", "always", "consistent", "serve", "amplification"]
 PhaseName = Literal["deploy", "prerequisites", "baseline", "inject", "hold", "revert", "settle", "verify", "teardown"]
 
 
@@ -27,6 +27,7 @@ class Indicator(Struct, frozen=True, kw_only=True):
       is ``unknown``, or the series is ignored as in Prometheus (``skip``).
     * ``source``: what provides the query's series, either ``scrape`` or a probe's name.
     * ``alert``: the query is an alert expression. Its value is the number of returned series, and its threshold is ``== 0``.
+    * ``pending_for``, ``keep_firing_for``: the alert rule's ``for`` and ``keep_firing_for``. They are never zero.
     """
 
     name: str
@@ -38,6 +39,8 @@ class Indicator(Struct, frozen=True, kw_only=True):
     description: str = ""
     missing: Missing = "unknown"
     alert: bool = False
+    pending_for: Duration | UnsetType = UNSET
+    keep_firing_for: Duration | UnsetType = UNSET
 
     @property
     def measures(self) -> str:
@@ -52,11 +55,11 @@ class ObjectiveType:
     Code asks these fields and never compares ``Objective.form`` with a name.
     """
 
-    measures: Literal["recovery", "share", "loss", "other"]
-    """A recovery time, the share of a phase in which the indicator was bad, a workload's lost writes, or anything else.
+    measures: Literal["recovery", "share", "loss", "requests", "growth", "other"]
+    """A recovery time, the share of a phase in which the indicator was bad, a workload's lost writes or requests, or other.
 
     Reports, the history and ``mutate`` treat ``Finding.measured`` as a recovery time, so the others must not set it. For
-    ``loss``, ``Objective.indicator`` names a workload.
+    ``loss`` and ``requests``, ``Objective.indicator`` names a workload. For ``growth``, it names a proxy's service.
     """
     starts_at: Literal["injection", "revert"] | None
     """The event after which the run observes the indicator for ``Objective.observed_for``; None if there is none."""
@@ -78,6 +81,9 @@ class Objective(Struct, frozen=True, kw_only=True):
       are ignored (default: two sampling intervals, or zero for events).
     * ``always``: the indicator must be good from the baseline to the end, except for outages up to ``tolerate``.
     * ``consistent``: the history of the workload ``indicator`` must fit its model. Writes from ``within`` may be lost.
+    * ``serve``: of the requests that the load ``indicator`` sends in the phase ``during`` (default: the whole run), at most
+      ``failed_count`` or ``failed_share`` may fail, and ``percentile`` percent must succeed within ``latency``.
+    * ``amplification``: after the first injection, the proxy of ``indicator`` may get ``factor`` times its earlier rate.
     """
 
     id: str
@@ -93,6 +99,11 @@ class Objective(Struct, frozen=True, kw_only=True):
     allowed: Ratio = Ratio(0)
     tolerate: Duration | None = None
     informational: bool = False
+    failed_count: int | UnsetType = UNSET
+    failed_share: Ratio | UnsetType = UNSET
+    latency: Duration | UnsetType = UNSET
+    percentile: float | UnsetType = UNSET
+    factor: float | UnsetType = UNSET
 
     @property
     def type(self) -> ObjectiveType:
@@ -102,7 +113,16 @@ class Objective(Struct, frozen=True, kw_only=True):
     @property
     def on_workload(self) -> bool:
         """Whether ``indicator`` is the name of a workload instead of an indicator."""
-        return self.type.measures == "loss"
+        return self.type.measures in ("loss", "requests")
+
+    @property
+    def on_proxy(self) -> bool:
+        """Whether ``indicator`` is the name of a member or dependency with a proxy, instead of an indicator."""
+        return self.type.measures == "growth"
+
+    @property
+    def on_indicator(self) -> bool:
+        return not (self.on_workload or self.on_proxy)
 
     @property
     def observed_for(self) -> Duration:
@@ -147,6 +167,17 @@ def _describe_consistent(objective: Objective) -> str:
     return f"the history of the workload {objective.indicator} has no anomaly{exception}"
 
 
+def _describe_serve(objective: Objective) -> str:
+    failed = objective.failed_share or objective.failed_count
+    limits = [] if failed is UNSET else [f"at most {failed} fail" if failed else "none fails"]
+    limits += [f"{objective.percentile:g}% succeed within {objective.latency}"] if objective.percentile else []
+    return f"of the requests of {objective.indicator} during {objective.during or 'the run'}, {' and '.join(limits)}"
+
+
+def _describe_amplification(objective: Objective) -> str:
+    return f"in no second does {objective.indicator} get more than {objective.factor:g} times the requests of the baseline"
+
+
 _RECOVERY_KEYS: Final = "within: 5s, settle: 2s, after: leader-dies, onset_within: 4s, disturbance: optional, flaps: allowed"
 OBJECTIVE_TYPES: Final[Mapping[Form, ObjectiveType]] = {
     "converge": ObjectiveType(
@@ -180,5 +211,14 @@ OBJECTIVE_TYPES: Final[Mapping[Form, ObjectiveType]] = {
         describe=_describe_consistent,
         example="{consistent: numbers, lose: 1s}",
         invariant=True,
+    ),
+    "serve": ObjectiveType(
+        measures="requests",
+        starts_at=None,
+        describe=_describe_serve,
+        example="{serve: traffic, during: hold, failed: 1%, latency: 300ms, percentile: 95}",
+    ),
+    "amplification": ObjectiveType(
+        measures="growth", starts_at=None, describe=_describe_amplification, example="{amplification: api, at_most: 2}"
     ),
 }

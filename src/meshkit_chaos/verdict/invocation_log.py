@@ -139,9 +139,11 @@ class InvocationStarted(Struct, frozen=True, kw_only=True, tag_field="kind", tag
     spread: int = 0
 
     @property
-    def env_option(self) -> str:
-        """The value of ``--env``, or "" if the invocation used the environment that its file names."""
-        return dict(pairwise(self.options or ())).get("--env", "")
+    def target_options(self) -> tuple[str, ...]:
+        """The invocation's ``--env`` and ``--allow-…`` arguments, which a command needs to repeat one of its runs."""
+        environment = dict(pairwise(self.options or ())).get("--env")
+        permissions = (option for option in self.options or () if option.startswith("--allow-"))
+        return (*(("--env", environment) if environment else ()), *permissions)
 
 
 class RunAnnounced(Struct, frozen=True, kw_only=True, tag_field="kind", tag="run.announced"):

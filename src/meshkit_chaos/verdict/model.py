@@ -64,11 +64,15 @@ class Share(Struct, frozen=True, kw_only=True):
 
 
 class WitnessOperation(Struct, frozen=True, kw_only=True):
-    """One of the operations that prove an anomaly, with its monotonic times in ns. ``end`` is None if it never completed."""
+    """One of the operations that prove an anomaly, with its monotonic times in ns. ``end`` is None if it never completed.
+
+    ``wrong`` is False if the operation only completes the proof.
+    """
 
     description: str
     start: int
     end: int | None
+    wrong: bool = True
 
 
 class HistoryFacts(Struct, frozen=True, kw_only=True):
@@ -87,9 +91,21 @@ class HistoryFacts(Struct, frozen=True, kw_only=True):
     untested: str = ""
 
 
+class RequestFacts(Struct, frozen=True, kw_only=True):
+    """How many requests a load ``sent`` in an objective's period, and how many ``failed``.
+
+    ``latency``: the objective's percentile in ns; None if it has none, or if that request did not succeed.
+    """
+
+    sent: int
+    failed: int
+    latency: int | None = None
+
+
 class Finding(Struct, frozen=True, kw_only=True):
     """The result of one check or objective. ``sentence`` is a message for people, and may be reworded. ``evidence`` lists the
-    ``seq`` numbers of journal entries. ``invariant`` marks an ``always`` objective.
+    ``seq`` numbers of journal entries. ``invariant`` marks an ``always`` objective. ``growth`` is the factor that an
+    ``amplification`` objective measured.
 
     Two fields say why a finding is inconclusive. ``excused``: it missed its limit, but trouble in the test setup can have cost
     this many ns, which is enough to explain the miss. ``lacks_evidence``: data is missing, and another run may supply it.
@@ -106,6 +122,8 @@ class Finding(Struct, frozen=True, kw_only=True):
     measured: Measurement | None = None
     share: Share | None = None
     history: HistoryFacts | UnsetType = UNSET
+    requests: RequestFacts | UnsetType = UNSET
+    growth: float | UnsetType = UNSET
     invariant: bool | UnsetType = UNSET
     excused: int | UnsetType = UNSET
     lacks_evidence: bool | UnsetType = UNSET

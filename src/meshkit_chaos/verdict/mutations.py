@@ -91,7 +91,7 @@ def evaluate_mutants(record: Record, *, scenario: Scenario | None = None) -> Ite
     chosen = scenario or started.plan.scenario
     for objective in chosen.objectives:
         indicator = next((known for known in chosen.indicators if known.name == objective.indicator), None)
-        if objective.type.measures in ("loss", "other"):
+        if objective.type.measures in ("loss", "requests", "growth", "other"):
             continue  # the mutations assume that a bad indicator fails the objective
         if objective.informational or indicator is None or judge_objective(record, objective, chosen).verdict != "pass":
             continue

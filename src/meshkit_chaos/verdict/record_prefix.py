@@ -15,4 +15,6 @@ def cut_at(record: Record, time: int) -> Record:
     last = ev.Entry(seq=len(entries), t=time, event=ev.AbortDecided(reason="the rest of the record is ignored"))
     rounds = {source: tuple(one for one in every if one.end <= time) for source, every in record.samples.rounds.items()}
     histories = {name: b"\n".join(events_before(lines.splitlines(), time)) for name, lines in record.histories.items()}
-    return replace(record, entries=(*entries, last), samples=replace(record.samples, rounds=rounds), histories=histories)
+    requests = {name: [one for one in sent if one.start + one.latency < time] for name, sent in record.requests.items()}
+    samples = replace(record.samples, rounds=rounds)
+    return replace(record, entries=(*entries, last), samples=samples, histories=histories, requests=requests)

@@ -24,6 +24,7 @@ from meshkit_chaos.verdict.indicators import (
     describe_unrecorded,
     probes_by_name,
 )
+from meshkit_chaos.verdict.indicators.pending_alerts import settle_pending
 from meshkit_chaos.verdict.indicators.tracker import unknown_point
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import Record
@@ -62,7 +63,8 @@ def _compute_series(record: Record, indicator: Indicator) -> tuple[IndicatorPoin
         return tuple(unknown_point(round_, reason) for round_ in rounds)
     facts = JournalFacts(record.entries)
     points = (tracker.at(record.samples, round_, facts) for round_ in rounds)
-    return tuple(_mask_if_excused(record, point) for point in points if point is not None)
+    settled = settle_pending([point for point in points if point is not None], indicator)
+    return tuple(_mask_if_excused(record, point) for point in settled)
 
 
 def _mask_if_excused(record: Record, point: IndicatorPoint) -> IndicatorPoint:

@@ -247,8 +247,10 @@ def _expand_list_item(value: Any, parameters: dict[str, str]) -> list[Any]:
 
 def _evaluate_expression(expression: str, parameters: dict[str, str]) -> bool:
     """Evaluate ``${{ if … }}`` by translating it to Python."""
-    code = re.sub(r"parameters\.(\w+)", lambda found: repr(parameters[found[1]]), expression.removeprefix("${{ if ")[:-2])
+    code = expression.removeprefix("${{ if ")[:-2]
+    code = re.sub(r"parameters\.([\w.]+)", lambda found: repr(reduce(getitem, found[1].split("."), parameters)), code)
     functions = {"eq_": eq, "ne_": ne, "and_": and_, "or_": or_, "trim_": str.strip, "__builtins__": {}}
+    functions["notIn"] = lambda value, *others: value not in others
     return eval(re.sub(r"\b(eq|ne|and|or|trim)\(", r"\1_(", code), functions)
 
 

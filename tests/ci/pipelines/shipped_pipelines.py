@@ -43,6 +43,14 @@ FULL_SETTINGS = with_changes(
     allow_commands=True,
     pages=True,
 )
+PRIVILEGED_SETTINGS = with_changes(
+    FULL_SETTINGS,
+    privileges=frozenset(("namespaces", "cgroup", "root", "docker")),
+    compare_privileges=frozenset(("namespaces", "cgroup")),
+    install_secrets=("INDEX_TOKEN",),
+    login_secrets=("REGISTRY_TOKEN",),
+    oidc=True,
+)
 CLUSTER_SETTINGS = with_changes(
     FULL_SETTINGS,
     shards=1,

@@ -18,6 +18,7 @@ from threaded_server import serve_in_thread
 
 from meshkit_chaos.ci.jobs.workspace import find_results
 from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
+from meshkit_chaos.plan import seed_of_night
 from meshkit_chaos.verdict.results import read_results
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -111,7 +112,7 @@ def test_nightly_run_opens_gate_only_for_its_commit(agent: Agent, repository: St
     for number in (1, 2):
         night = agent.run("chaos-nightly.yml")
         assert (list(night), failed_jobs(night)) == (["start", "chaos_1", "report", "dashboard"], {})
-        assert re.search(rf"trigger=nightly .*--night[= ]{number}\b", night["chaos_1"].said)
+        assert all(word in night["chaos_1"].said for word in ("trigger=nightly", f"--seed={seed_of_night(number)}"))
         assert published_verdicts(agent) == ["pass"]
     assert issues.issues == {}
     assert "##vso[task.uploadsummary]" in night["report"].said

@@ -50,6 +50,7 @@ def run_pipeline(repository, *words, ref="main", scopes=SCOPES, folder=None, **v
     if folder is None:
         folder = Path(tempfile.mkdtemp(dir=repository.folder))
         git(folder, "clone", "--quiet", "--branch", ref, str(repository.origin), ".")
+        (folder / ".git/info/exclude").write_text(".gitlab-ci-local*\n")  # otherwise they count as uncommitted changes
     secrets = {name: {"values": {scope: f"secret-{name}"}} for name, scope in scopes.items()}
     (folder / ".gitlab-ci-local-variables.yml").write_text(json.dumps(secrets))
     variables |= {"GITLAB_CI": "true"} | ({} if ref == "main" else {"CI_COMMIT_TAG": ref})
@@ -154,6 +155,7 @@ def test_each_job_recovers_with_its_own_installation_and_removes_it(repository, 
     ran, recovered = (set(re.findall(rf"{name} by {night.folder}/(\S+)", night.log)) for name in ("run", "recover"))
     assert (len(ran), recovered) == (2, ran), night.log
     assert "?? .chaos-venv" not in night.log
+    assert set(night.jobs.values()) == {"PASS" if run == "true" else "FAIL"}, night.log
 
 
 def test_a_retry_runs_nothing_and_missing_results_fail_the_report(repository) -> None:
@@ -209,6 +211,24 @@ def test_only_jobs_without_user_code_are_in_a_trusted_environment(repository, se
     jobs = {name: job for name, job in yaml.safe_load(preview.partition("---\n")[2]).items() if name.startswith("chaos-")}
     assert len(jobs) > 15
     for name, job in jobs.items():
-        runs_user_code = job["script"][-1].split()[2] in ("run", "check", "recover", "bisect")
+        runs_user_code = job["script"][-1].removeprefix("exec ").split()[2] in ("run", "check", "recover", "bisect")
         assert job.get("environment", {}).get("name", "").startswith("chaos-trusted/") != runs_user_code, name
         assert ("SLACK_TOKEN" in job["before_script"][0]) == ("true" in job["before_script"]) == runs_user_code, name
+
+
+def test_credentials_reach_only_the_installation_and_the_login(repository) -> None:
+    """GitLab passes a variable to the whole job, so the job unsets it after its step."""
+    show = 'echo "{}:${{INDEX:-}}:${{REGISTRY:-}}:"'.format
+    options = ("--install-secret=INDEX", "--login-secret=REGISTRY", f"--install={INSTALL}", f"--install={show('install')}")
+    repository.tool("pipelines", "init", "gitlab", *options)
+    for step in ("login", "prepare"):
+        file = repository.work / f".gitlab/chaos-{step}.yml"
+        file.write_text(file.read_text().replace('"true"', json.dumps(show(step))))
+    repository.push("Add chaos tests")
+    night = run_pipeline(repository, "chaos-run", scopes={"INDEX": "*", "REGISTRY": "chaos-run"}, **NIGHT)
+    assert night.jobs == {"chaos-run": "PASS"}, night.log
+    assert re.findall(r"> (\w+:[\w-]*:[\w-]*:)$", night.log, re.MULTILINE) == [
+        "install:secret-INDEX:secret-REGISTRY:",
+        "login::secret-REGISTRY:",
+        "prepare:::",
+    ]

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from shipped_pipelines import (
     CLUSTER_SETTINGS,
-    FULL_SETTINGS,
+    PRIVILEGED_SETTINGS,
     read_own_pipelines,
     render_pipelines,
     render_user_pipelines,
@@ -21,7 +21,8 @@ from meshkit_chaos.ci.pipelines.generator import PINS
 pytestmark = pytest.mark.slow
 _ZIZMOR = ("--offline", "--no-progress", "--quiet", f"--config={Path(__file__).parent / 'zizmor.yml'}")
 CHECKERS: dict[str, tuple[str, tuple[str, ...], str]] = {
-    "actionlint": ("actionlint", (), ".github/workflows"),
+    # GitHub's key `queue` is newer than actionlint 1.7.12. The GitHub schema checks it.
+    "actionlint": ("actionlint", ("-ignore", 'unexpected key "queue" for "concurrency"'), ".github/workflows"),
     "zizmor": ("zizmor", (*_ZIZMOR, "--persona=regular"), ".github/workflows"),
     "GitHub schema": ("check-jsonschema", ("--builtin-schema", "vendor.github-workflows"), ".github/workflows"),
     "zizmor of actions": ("zizmor", _ZIZMOR, "action.yml"),
@@ -44,7 +45,7 @@ def run_linter(name: str, files: dict[str, str], folder: Path) -> subprocess.Com
     program, words, place = CHECKERS[name]
     path = Path(sys.executable).parent / program
     if not path.is_file():
-        pytest.skip(f"needs {program}: make .venv/.ci")
+        pytest.skip(f"needs {program}: make .venv/.ci && .ci/programs .venv")
     written = []
     for file in sorted(file for file in files if file.startswith(place) or file.endswith(f"/{place}")):
         (folder / file).parent.mkdir(parents=True, exist_ok=True)
@@ -64,7 +65,7 @@ def test_our_own_definitions_pass(name: str, tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", CHECKERS)
 def test_generated_pipelines_pass(name: str, tmp_path: Path) -> None:
     """Pipelines with several environments, shards, native builds and all optional jobs pass every linter."""
-    settings = with_changes(FULL_SETTINGS, bisect="1h", compare="etcd-lab.yaml", lfs=True, submodules=True)
+    settings = with_changes(PRIVILEGED_SETTINGS, bisect="1h", compare="etcd-lab.yaml", lfs=True, submodules=True)
     done = run_linter(name, render_user_pipelines(settings), tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
 

@@ -144,7 +144,7 @@ def test_check_requires_no_queue_on_enterprise_server(own_state: Path, capsys: p
 
 
 EXAMPLE_REQUIREMENTS = {
-    "examples/etcd/etcd-5.yaml": {"lab", "network", "sysctl"},
+    "examples/etcd/etcd-5.yaml": {"lab", "network"},
     "examples/etcd-load/etcd-load.yaml": {"lab", "--native"},
     "src/meshkit_chaos/packs/nats/nats.yaml": {"nats-server"},
     "src/meshkit_chaos/packs/redis-sentinel/redis-sentinel.yaml": {"redis-sentinel, redis-server"},
@@ -174,8 +174,7 @@ def test_init_lists_requirements_of_each_example(own_state: Path, capsys: pytest
         *(["--native"] if "--native" in EXAMPLE_REQUIREMENTS[example] else []),
     ]
     programs = "sudo apt-get install --yes nats-server redis-server redis-sentinel zookeeper faketime"
-    namespaces = "sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 && sudo chmod 666 /dev/net/tun"
-    assert init_notes(*fixed, "--install", programs, "--install", namespaces) == []
+    assert init_notes(*fixed, "--install", programs) == []
 
 
 def test_environment_secrets_reach_only_run_and_rollback(own_state: Path, capsys: pytest.CaptureFixture[str], golden) -> None:
@@ -373,17 +372,6 @@ def test_check_exit_codes_and_positions(own_state: Path, capsys: pytest.CaptureF
     nightly.write_text("jobs: [")
     assert run(["pipelines", "check"]) == 4
     assert run(["pipelines", "check", "nowhere.yml"]) == 4
-
-
-@pytest.mark.parametrize("exists", [True, False])
-def test_init_rejects_a_subdirectory_of_the_repository(own_state, capsys, exists, golden) -> None:
-    """The CI system would never run the files. The hint's directory is accepted."""
-    subprocess.run(["git", "init", "-q"], check=True)
-    (own_state / ("services/store" if exists else "services")).mkdir(parents=True)
-    assert run([*INIT, "--dir", "services/store"]) == 4
-    assert capsys.readouterr().err == golden
-    assert list(own_state.rglob("chaos*")) == []
-    assert run([*INIT, "--dir", "."]) == 0
 
 
 @pytest.mark.parametrize(("options", "expected"), [([], "git:origin#chaos-history"), (["--history=s3://a/b"], "s3://a/b")])

@@ -66,7 +66,7 @@ def go_program(folder: Path, *flags: str, **target: str) -> Path:
     own = {"CGO_ENABLED": "0", "GOTOOLCHAIN": "local", "GOFLAGS": "-p=2", "GOCACHE": str(folder / "cache")}
     env = {**os.environ, **own, **target}
     run_compiler(
-        str(find_first_file(require_package("go"), "bin/go")),
+        require_tool("go"),
         "build",
         *flags,
         "-o",

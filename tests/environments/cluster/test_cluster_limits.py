@@ -215,7 +215,7 @@ def test_the_outage_from_replacing_a_healthy_pod_is_no_failure(namespace):
     run = system.start("run", "--out", "out")
     system.wait_for_event("effect.observed")
     fetch(namespace, "/keep/50000000")
-    assert (run.wait(), "does not count as a failure" in system.output) == (2, True), system.output
+    assert (run.wait(), "the miss is excused" in system.output) == (2, True), system.output
 
 
 @nightly

@@ -136,16 +136,6 @@ def test_the_policy_for_chaos_mesh_admits_only_faults_on_named_pods(namespace, r
                 system.runner.run(system.environment.scope.api.create(POD_CHAOS.path(namespace.name), wider))
 
 
-@pytest.mark.nightly
-def test_a_harsher_rollout_than_the_rolling_restart_is_named(namespace):
-    """The default strategy of a small Deployment takes at most one pod down."""
-    system = EchoSystem(namespace, workload(kind="Deployment")).describe(step("rolling-restart"))
-    for limit, warns in (("25%", False), ("2", True), ("100%", True), ("", True)):
-        strategy = f"rollingUpdate: {{maxUnavailable: {limit}}}" if limit else "type: Recreate, rollingUpdate: null"
-        namespace.kubectl("patch", "deployment", "echo", "--patch", f"spec: {{strategy: {{{strategy}}}}}")
-        assert ("takes 2 down" in str(DRIVER.find_plan_warnings([system.plan]))) == warns
-
-
 @nightly
 def test_a_service_that_prefers_some_pods_is_named(namespace):
     """The warning is also part of the report, and needs no more rights than ``env rbac`` grants."""

@@ -67,3 +67,22 @@ def test_the_starter_scenario_for_a_service_covers_the_restart(namespace, start_
     namespace.wait_ready("statefulset/echo")
     init_as_viewer(namespace, system.folder, "--from=statefulset/echo")
     assert system.run("run", "service-survives-crash", KUBECONFIG=str(namespace.kubeconfig)) == code, system.output
+
+
+@pytest.mark.parametrize(
+    ("scenario", "is_sound"), [("echo-rollout", True), ("echo-rollout", False), ("echo-drained", True), ("echo-drained", False)]
+)
+def test_the_starter_scenarios_of_a_deployment_find_a_missing_readiness_probe(namespace, scenario, is_sound):
+    """Without the probe, the Service sends requests to each new pod before it listens. A sidecar is listed first."""
+    probe = {"httpGet": {"port": 8000}, "periodSeconds": 1, "timeoutSeconds": 3} if is_sound else None
+    main = container(command=["sh", "-c", "sleep 4; exec python3 -m http.server 8000"], readinessProbe=probe)
+    sidecar = container("logs", command=["sleep", "999"], ports=[{"containerPort": 2020}])
+    spread = {"maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway"}
+    pod = {"topologySpreadConstraints": [spread | {"labelSelector": {"matchLabels": {"app": "echo"}}}]}
+    manifest = workload(sidecar, main, kind="Deployment", replicas=2, terminationGracePeriodSeconds=4, **pod)
+    system = EchoSystem(namespace, manifest, service())
+    namespace.wait_ready("deployment/echo")
+    init_as_viewer(namespace, system.folder, "--from=deployment/echo")
+    code = system.run("run", scenario, "--allow-upgrade", "--allow-cordon", KUBECONFIG=str(namespace.kubeconfig))
+    assert code == (0 if is_sound else 1), system.output
+    system.assert_nothing_left()

@@ -124,3 +124,19 @@ def test_the_watchdog_restores_the_template(namespace, step, code):
     assert system.run("recover", "echo", "--wait=3m") == code, system.output
     assert template(namespace) == before
     namespace.wait_ready("deployment/echo")
+
+
+@pytest.mark.parametrize("has_hook", [True, False])
+def test_a_load_counts_the_requests_that_a_rollout_drops(namespace, has_hook):
+    """Without a ``preStop`` hook, the Service still sends requests to pods that have stopped."""
+    main = container(
+        image="localhost/busybox:1",
+        command=["sh", "-c", 'trap "exit 0" TERM; echo ok > /tmp/index.html; httpd -f -p 8000 -h /tmp & wait'],
+        readinessProbe={"tcpSocket": {"port": 8000}, "periodSeconds": 1},
+        lifecycle={"preStop": {"sleep": {"seconds": 5}}} if has_hook else {},
+    )
+    traffic = {"model": "requests", "timeout": "5s", "http": {"url": f"http://echo.{namespace.name}.svc:80/"}}
+    file = {"workloads": {"traffic": traffic}, "indicators": {"up": {"workload": "traffic", "good": "== 1"}}}
+    system = EchoSystem(namespace, workload(main, kind="Deployment", replicas=3), service())
+    system.describe(ROLLOUT, scenario={"objectives": [{"serve": "traffic"}]}, file=file)
+    assert system.run("run", "--allow-upgrade") == (not has_hook), system.output

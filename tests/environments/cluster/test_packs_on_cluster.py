@@ -141,9 +141,9 @@ def test_starter_scenarios_pass(namespace: Namespace, tmp_path: Path) -> None:
     init_as_viewer(namespace, tmp_path, "--from=deploy/web", "-n", namespace.name, "--context=test")
     namespace.wait_ready("deployment/web")
     with least_privilege(namespace, tmp_path) as account:
-        done = run_cli(tmp_path, account, "run")
+        done = run_cli(tmp_path, account, "run", "--allow-upgrade", "--allow-cordon")
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "service-survives-crash" in done.stdout
+    assert all(name in done.stdout for name in ("service-survives-crash", "web-rollout", "web-drained"))
 
 
 @pytest.mark.nightly

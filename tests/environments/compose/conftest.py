@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,15 +13,8 @@ from private_docker_engine import PrivateEngine, in_network_of
 
 @pytest.fixture(scope="session")
 def started_engine() -> Iterator[PrivateEngine]:
-    if os.getuid() or not all(map(shutil.which, ("dockerd", "docker-compose", "nft", "tc", "busybox"))):
-        pytest.skip("needs root, docker-compose 2 or later, and Debian's docker.io, nftables, iproute2 and busybox-static")
-    engine = PrivateEngine(Path(tempfile.mkdtemp(prefix="engine-", dir=os.environ.get("MESHKIT_CHAOS_ENGINE_IN"))))
-    try:
-        engine.start()
-        engine.make_images()
+    with PrivateEngine.started() as engine:
         yield engine
-    finally:
-        engine.end()
 
 
 @pytest.fixture

@@ -7,9 +7,12 @@ import json
 import os
 import shutil
 import subprocess
+import sys
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
 from lab_runs import wait_for
 
 from meshkit_chaos.environments.kinds.compose.helper_containers import HELPER_BUILD_CONTEXT
@@ -32,6 +35,10 @@ def in_network_of(pid: int) -> Iterator[None]:
             enter_namespace(home.fileno(), CLONE_NEWNET)
 
 
+def find_program(name: str) -> str | None:
+    return shutil.which(name, path=Path(sys.executable).parent) or shutil.which(name)
+
+
 def run_checked(*words: object, **options) -> str:
     """Run a command, assert that it succeeds and return its stdout."""
     done = subprocess.run([*map(str, words)], capture_output=True, text=True, check=False, timeout=300, **options)
@@ -41,6 +48,23 @@ def run_checked(*words: object, **options) -> str:
 
 class PrivateEngine:
     """A Docker Engine in its own namespaces. ``folder`` must have a short path, because it holds sockets."""
+
+    programs = ("dockerd", "docker-compose", "nft", "tc", "busybox")
+    container_namespaces = "{folder}/exec/netns"
+
+    @classmethod
+    @contextlib.contextmanager
+    def started(cls) -> Iterator[PrivateEngine]:
+        """Run an Engine with the basic images during the block, or skip the test."""
+        if os.getuid() or not all(map(find_program, cls.programs)):
+            pytest.skip(f"needs root and {', '.join(cls.programs)}; CONTRIBUTING.md says how to install them")
+        engine = cls(Path(tempfile.mkdtemp(prefix="engine-", dir=os.environ.get("MESHKIT_CHAOS_ENGINE_IN"))))
+        try:
+            engine.start()
+            engine.make_images()
+            yield engine
+        finally:
+            engine.end()
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -121,14 +145,13 @@ class PrivateEngine:
     def things(self) -> list[str]:
         """List all containers, networks, volumes and network rules, without using the tool under test."""
         found = self.docker("ps", "--all", "--format={{.Names}} {{.State}}").splitlines()
-        found += self.docker("network", "ls", "--filter=type=custom", "--format={{.Name}}").split()
+        found += set(self.docker("network", "ls", "--format={{.Name}}").split()) - {"bridge", "host", "none"}
         return sorted([*found, *self.docker("volume", "ls", "--quiet").split(), *self.rules()])
 
     def rules(self) -> list[str]:
         """List the qdiscs and nftables tables other than Docker's own, in the Engine's and its containers' namespaces."""
-        each = (
-            f"for n in /proc/self/ns/net {self.folder}/exec/netns/*; do nsenter --net=$n sh -c 'tc qdisc; nft list tables inet'"
-        )
+        namespaces = self.container_namespaces.format(folder=self.folder)
+        each = f"for n in /proc/self/ns/net {namespaces}/*; do nsenter --net=$n sh -c 'tc qdisc; nft list tables inet'"
         return [
             line for line in run_checked(*self.inside, "sh", "-c", f"{each}; done; true").splitlines() if "noqueue" not in line
         ]

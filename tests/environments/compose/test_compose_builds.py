@@ -39,7 +39,7 @@ def test_compare_runs_the_image_of_each_commit(tmp_path: Path) -> None:
     project = MadeUpRepository(tmp_path / "project", like=tmp_path / "files", files={"serve.sh": SERVE, "conf/a": "1"})
     project.commit("Add an image", {"Dockerfile": 'FROM local/busybox\nCOPY serve.sh /\nCMD ["busybox", "sh", "/serve.sh"]'})
     project.commit("Hang after a restart", {"serve.sh": f"test -e /ran && sleep 8; touch /ran; {SERVE}"})
-    project.edit("Count from the kill", "chaos-scenarios.yaml", "recover: answers, within: 6s", "converge: answers, within: 9s")
+    project.edit("Lower the limit", "chaos-scenarios.yaml", "within: 6s", "within: 4s")
     (difference,) = project.result("compare", "good", "HEAD", "crash", "--runs", "1", code=2)["differences"]
     assert (difference["base_failures"], difference["head_failures"]) == (0, 1), difference
     images = run_checked("docker", "image", "ls", "meshkit-chaos-commit", "--format", "{{.Repository}}:{{.Tag}}").split()

@@ -26,10 +26,11 @@ PARAMETERS = {
 }
 
 
-async def run_conformance_checks(folder: Path, faults: Iterable[str | None]) -> None:
+async def run_conformance_checks(folder: Path, faults: Iterable[str | None], *, links: bool = True) -> None:
     """Run the checks on one deployment. Each leaves the members unchanged, and the teardown check runs last."""
     async with deployed(folder, TWO_MEMBER_MESH, BUSY) as environment, background_traffic(environment):
-        await environment._links.prestart_helpers()
+        if links:
+            await environment._links.prestart_helpers()
         shared = kit.Case(
             open=lambda: contextlib.nullcontext(environment),
             elsewhere=lambda _, calls: kit.undo_elsewhere(folder / "environment", calls),

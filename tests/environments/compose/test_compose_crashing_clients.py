@@ -49,7 +49,7 @@ def test_a_sidecar_that_exits_without_its_member_is_started(
         write_scenario(corner.folder, KILL, "{recover: served, within: 6s, settle: 1s}", more=SERVED % "a:81/hostname")
         run = corner.run("trial")
         assert run.ended(within=180) == 0, run.said()
-        assert "loses what it kept only in memory" in run.said()
+        assert "also restarts its sidecars" in run.said()
         assert engine.inspect("staging-job-1")["State"]["StartedAt"] == completed
 
 

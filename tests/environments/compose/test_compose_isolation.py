@@ -75,7 +75,8 @@ def test_every_fault_leaves_the_teams_stack_untouched(corner: Sandbox, engine: P
         text = ", ".join(f"{{fault: {step}, target: {{names: [node-1]}}}}" for step in steps)
         write_scenario(folder, text, "{recover: answers, within: 20s, settle: 1s, after: fault-1}")
         plan = json.loads(corner.command("plan", "--format=json", within=180)[1])
-        assert (len(plan["notes"]), [f"{folder}/output" in warning for warning in plan["warnings"]]) == (4, [True])
+        assert sum("its own copy" in note for note in plan["notes"]) == 4, plan["notes"]
+        assert [f"{folder}/output" in warning for warning in plan["warnings"]] == [True]
         before = snapshot()
         run = corner.run("trial", "--allow-commands")
         run.ended(within=900)
@@ -84,7 +85,8 @@ def test_every_fault_leaves_the_teams_stack_untouched(corner: Sandbox, engine: P
         team_node = engine.inspect(names[0])["Config"]["Hostname"]
         assert set(engine.docker("logs", "front").split()) == {team_node}
         assert team_node not in (run.folder / "logs/front/front.log").read_text()
-        assert len(set((folder / "output/log").read_text().split())) == 4
+        runs = len(list(run.folder.parent.iterdir()))  # an inconclusive run is retried, with new containers
+        assert len(set((folder / "output/log").read_text().split())) == 2 + 2 * runs
     engine.docker("volume", "rm", "kept")
 
 

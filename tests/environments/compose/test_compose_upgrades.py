@@ -224,12 +224,12 @@ def test_an_irreversible_upgrade_keeps_the_project_running_until_it_is_accepted(
 
 @nightly
 @pytest.mark.parametrize("fault", ["kill", "stop"])
-def test_a_crash_loop_fails_even_if_the_revert_ends_before_the_readiness_limit(corner, tmp_path, fault):
+def test_a_crash_loop_fails_with_the_members_output(corner, tmp_path, fault):
     """The member starts only once, and Docker keeps restarting it."""
     script = "test -e /ran && echo fatal: migrated twice && exit 1; touch /ran; "
     script += "trap exit TERM; httpd -p 8080 -h /etc; sleep 999 & wait"
     service = {"image": "local/busybox", "scale": 2, "restart": "unless-stopped", "command": ["busybox", "sh", "-c", script]}
-    write_project(tmp_path, mesh_of(TWO).replace("60s", "5m"), json.dumps({"services": {"node": service}}))
+    write_project(tmp_path, mesh_of(TWO).replace("60s", "20s"), json.dumps({"services": {"node": service}}))
     write_scenario(tmp_path, f"{{fault: {fault}, target: {{names: [node-1]}}, hold: 1s}}", RECOVERS)
     run = corner.run("trial")
     assert run.ended(within=240) == 1, run.said()

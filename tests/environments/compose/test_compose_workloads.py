@@ -45,11 +45,16 @@ workloads:
           until: "+PONG\r\n"
         value: {pattern: '(?m)^([0-9]+)\r$'}
   program: {model: set, clients: 1, program: {command: [PYTHON, client.py], operations: [add, read]}}
+  load: {model: requests, rate: 20, tcp: {address: "${member.host}:6379", send: "PING\r\n", expect: +PONG}}
 scenarios:
   - id: trial
     title: No write is lost in a crash
     steps: [{fault: kill, target: {count: 1}, hold: 1s}]
-    objectives: [{recover: answers, within: 20s, settle: 3s}, {consistent: requests}, {consistent: program}]
+    objectives:
+      - {recover: answers, within: 20s, settle: 3s}
+      - {consistent: requests}
+      - {consistent: program}
+      - {serve: load, informational: true}
 """
 CLIENT = """
 import json, subprocess, sys
@@ -79,3 +84,5 @@ def test_both_kinds_of_client_find_lost_writes(corner: Sandbox, engine: PrivateE
     run = corner.run("trial", "--allow-commands")
     assert run.ended(within=180) == (verdict == "fail"), run.said() + run.printed()
     assert [finding.verdict for finding in run.verdict().findings if finding.history] == [verdict, verdict]
+    (load,) = (finding.requests for finding in run.verdict().findings if finding.requests)
+    assert 0 < load.failed < load.sent

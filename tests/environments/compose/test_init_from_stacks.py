@@ -125,3 +125,21 @@ def test_a_starter_scenario_covers_the_return_of_its_target(corner: Sandbox, del
     assert run.ended(within=200) == code, run.said() + run.printed()
     (verdict,) = (json.loads(one.read_text()) for one in corner.folder.glob("chaos/out/runs/*/*/verdict.json"))
     assert [one["id"] for one in verdict["findings"] if one["verdict"] == "fail"] == ["always-others-ready"] * code
+
+
+@pytest.mark.nightly
+def test_an_application_with_stores_and_a_worker_passes(corner: Sandbox) -> None:
+    """The stores are dependencies, although one has replicas, and the worker shows no port."""
+    services = {
+        "web": shell_service("true", "expose: [8080]", "scale: 2"),
+        "db": shell_service("true", "expose: [8080]"),
+        "cache": shell_service("true", "expose: [8080]", "scale: 2"),
+        "worker": shell_service("true"),
+    }
+    (corner.folder / "compose.yaml").write_text(
+        "services:\n" + "".join(f"  {name}: {text}\n" for name, text in services.items())
+    )
+    code, _, notes = corner.command("init", "chaos", "--from=compose.yaml")
+    assert (code, "dependencies: cache, db" in notes, "other services: worker" in notes) == (0, True, True), notes
+    run = corner.start("run", "--tag=smoke", cwd=corner.folder / "chaos")
+    assert run.ended(within=200) == 0, run.said() + run.printed()

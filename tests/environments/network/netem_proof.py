@@ -27,13 +27,6 @@ from meshkit_chaos.slo import Duration, Ratio
 pytestmark = pytest.mark.timeout(900)
 
 
-@pytest.fixture(autouse=True)
-def patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Raise the timeouts: an emulated CPU that loads Python over 9p needs a minute to start and seconds to respond."""
-    monkeypatch.setattr("meshkit_chaos.environments.network.isolated.client._START_TIMEOUT_S", 400)
-    monkeypatch.setattr("meshkit_chaos.environments.network.isolated.client._REPLY_TIMEOUT_S", 30)
-
-
 @asynccontextmanager
 async def netem_network(folder: Path) -> AsyncIterator[IsolatedNetwork]:
     lab = IsolatedNetwork(folder, assign_addresses(str(folder), ("a", "b", "c")))

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import TypeVar
 
+import msgspec
 import pytest
 from certificates import create_certificates, server_tls_context
 from fake_prometheus import FakePrometheus
@@ -16,12 +17,13 @@ from metric_source_harness import make_external_metrics, make_server_client
 from misbehaving_targets import closed_address
 
 from meshkit_chaos.base.clock import ManualClock, SystemClock
-from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.environments.network.http_clients import tls_context
 from meshkit_chaos.environments.network.loopback_server import Handler, HttpResponse, Request, serve_on_loopback
 from meshkit_chaos.environments.sampling.coordinator import Sampler
 from meshkit_chaos.environments.sampling.servers.connection import ServerConnection
 from meshkit_chaos.environments.sampling.servers.interface import FetchResult, RequestFailure, SourceWindow
+from meshkit_chaos.environments.sampling.servers.matrix import parse_matrix
 from meshkit_chaos.environments.sampling.servers.prometheus import PrometheusApi
 from meshkit_chaos.environments.sampling.servers.requests import ServerSession, SourceSecrets, open_server_client
 from meshkit_chaos.scenario.environment.settings import BasicAuth, Flavour, SecretRef, ServerAccess, TlsFiles
@@ -336,3 +338,10 @@ def test_members_with_the_same_label_value_are_rejected(tmp_path: Path, golden) 
 
 async def _unexpected_check(member: str, check: Check, within: Duration) -> CheckResult:
     raise AssertionError("no probe was asked for")
+
+
+def test_a_native_histogram_is_rejected_by_name():
+    """The query API sends `histograms` instead of `values`."""
+    result = b'{"resultType": "matrix", "result": [{"metric": {"__name__": "rt"}, "histograms": [[1, {"count": "1"}]]}]}'
+    with pytest.raises(EnvironmentProblem, match="rt is a native histogram"):
+        parse_matrix(msgspec.Raw(result), WINDOW)

@@ -94,6 +94,7 @@ def test_bad_and_unknown_are_reported_separately_with_their_times(tmp_path: Path
         ('{promql: \'sum(up{zone="b"}) or sum(up) * 0\', good: "== 0"}', 'zone="b"'),
         ('{promql: "max(max_over_time(up[1h]))", good: "== 1"}', "--hold"),
         (f"{{{AT_MOST_THREE}}}", "good_when_down"),
+        ("{alert: up == 0 or peer_failures_total > 0}", "`missing: skip`"),
     ],
 )
 def test_the_hint_names_the_cause(tmp_path: Path, indicator: str, word: str) -> None:

@@ -10,6 +10,7 @@ from msgspec import structs
 from meshkit_chaos.slo.consistency.linearizability import SearchBudget, is_linearizable
 from meshkit_chaos.slo.consistency.operations import NEVER, Operation
 from meshkit_chaos.slo.consistency.registry import check_history
+from thoroughness import examples
 
 
 def brute_force(operations, value=None):
@@ -26,9 +27,9 @@ def brute_force(operations, value=None):
     return False
 
 
-@pytest.mark.parametrize("batch", range(10))
+@pytest.mark.parametrize("batch", range(examples(10)))
 def test_the_checker_agrees_with_brute_force(batch):
-    """The two agree on 10,000 histories of up to 8 operations, and each witness is a violation by itself."""
+    """The two agree on batches of 1,000 histories of up to 8 operations, and each witness is a violation by itself."""
     answers = Counter()
     for seed in range(batch * 1000, batch * 1000 + 1000):
         rng = Random(seed)

@@ -14,12 +14,14 @@ from meshkit_chaos.slo import HttpCheck, TcpCheck
 from meshkit_chaos.slo.workload import Request, RequestTemplate, ValueSource, Workload
 
 
-async def send(f, response, fail="", value=None):
+async def exchange(f, response, fail="", value=None, *, hangs=False):
     """Send an operation to a server that answers with a line of text, or with an HTTP status."""
 
     async def answer(reader, writer):
         await reader.read(4096)
         writer.write(response if isinstance(response, bytes) else b"HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n" % response)
+        if hangs:
+            await reader.read()
         writer.close()
 
     async with await asyncio.start_server(answer, "127.0.0.1", 0) as server, member_client(None, Path()) as http:
@@ -30,9 +32,24 @@ async def send(f, response, fail="", value=None):
         host = SimpleNamespace(connect=asyncio.open_connection)
         access = SimpleNamespace(values={"a": {}}, secrets=Secrets({}, folder=Path()), http=http, location=lambda _: host)
         client = RequestClient(Workload(name="w", model="queue", operations=(f,), requests={f: template}), access)
-        reply = await client.send("a", Request(f, "key", None, "client"))
+        async with asyncio.timeout(1 if hangs else None):
+            reply = await client.send("a", Request(f, "key", None, "client"))
         await client.close()
+    return reply
+
+
+async def send(*arguments, **options):
+    reply = await exchange(*arguments, **options)
     return "declined" if reply.declined else reply.outcome
+
+
+def test_a_response_without_its_end_is_quoted():
+    """It is often the server's error. The outcome stays unknown, even if the fragment matches ``fail``."""
+    reply = asyncio.run(exchange("enqueue", b"ERR no such stream", "^ERR"))
+    assert (reply.outcome, reply.error.endswith(": ERR no such stream")) == ("unknown", True)
+    with pytest.raises(TimeoutError) as timeout:
+        asyncio.run(exchange("enqueue", b"ERR no such stream", hangs=True))
+    assert timeout.value.__context__.__notes__[0].endswith(": ERR no such stream")  # where the runner finds it
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,8 @@ from meshkit_chaos.environments.kinds.simulated.workload_store import SimulatedC
 from meshkit_chaos.environments.sampling.prober import Prober
 from meshkit_chaos.history.model import ResultQuery
 from meshkit_chaos.history.opening import open_history
+from meshkit_chaos.report.charts.axes import TimeAxis
+from meshkit_chaos.report.charts.timeline import draw_timeline
 from meshkit_chaos.report.console import _describe_other_objectives
 from meshkit_chaos.report.html.views import _summarise_untimed_finding
 from meshkit_chaos.run.scenario_tests.runner import simulate_scenario
@@ -28,6 +30,7 @@ from meshkit_chaos.scenario.loading import load_scenarios
 from meshkit_chaos.scenario.testing.loading import load_tests
 from meshkit_chaos.scenario.to_yaml import scenario_to_yaml
 from meshkit_chaos.slo import CheckResult
+from meshkit_chaos.slo.consistency.edn import parse_edn
 from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Workload
 
 OPERATIONS = {
@@ -138,8 +141,34 @@ def test_planted_anomalies_are_found_and_exported(kind, world, anomalies):
     finding = simulate(world)["consistent-data"]
     assert (set(finding.history.anomalies), finding.verdict) == (anomalies, "fail" if anomalies else "pass")
     assert bool(finding.history.witness) == bool(anomalies)
-    Path("h.jsonl").write_text(command("export-history", "run").out)
-    assert command("check-history", "h.jsonl", "--model", workload["model"]).code == bool(anomalies)
+    assert any(operation.wrong for operation in finding.history.witness) == bool(anomalies)
+    for form in ("json", "edn"):
+        Path("history").write_text(command("export-history", "run", "--format", form).out)
+        assert command("check-history", "history", "--model", workload["model"]).code == bool(anomalies)
+
+
+def test_a_stale_read_is_named_and_marked():
+    """The sentence names the member and both values, and only that read is drawn as wrong."""
+    write_scenarios({"consistent": "data"}, workload=make_workload("register"))
+    finding = simulate("reads are stale: {from: 3s, for: 1s}")["consistent-data"]
+    (wrong,) = (operation for operation in finding.history.witness if operation.wrong)
+    member, value = re.fullmatch(r"client \d+ at (\S+): read (\S+), WRONG", wrong.description).groups()
+    assert f"{member} returned {value} after " in finding.sentence
+    axis = TimeAxis(start=wrong.start - 10**9, end=wrong.end + 10**9, zero=wrong.start)
+    drawn = draw_timeline((), windows=(), axis=axis, roles_by_node={}, witness=finding.history.witness)
+    assert (drawn.count("mark fail"), drawn.count("mark context")) == (1, len(finding.history.witness) - 1)
+
+
+def test_an_edn_export_has_the_faults_and_follows_jepsen():
+    """The fault's events are in time order among the operations, and no process goes on after an unknown outcome."""
+    write_scenarios({"consistent": "data"}, workload=make_workload("register"))
+    simulate("")
+    events = list(map(parse_edn, command("export-history", "run", "--format", "edn").out.splitlines()))
+    faults = [event for event in events if event["process"] == "nemesis"]
+    assert [event["f"] for event in faults] == ["start", "start", "stop", "stop"]
+    assert all(event["value"]["fault"] and event["value"]["members"] for event in faults)
+    assert [event["time"] for event in events] == sorted(event["time"] for event in events)
+    assert [event["index"] for event in events] == list(range(len(events)))
 
 
 @pytest.mark.parametrize(("lose", "verdict"), [("3s", "pass"), ("1s", "fail")])
@@ -197,7 +226,8 @@ def test_the_dashboard_does_not_show_a_loss_as_a_slow_recovery(monkeypatch):
     write_scenarios({"consistent": "data"}, workload=make_workload("set"))
     assert command("run", "--out=out", "--subject=branch=main").code == 1
     assert (command("history", "import", "out").code, command("dashboard", "export", "site").code) == (0, 0)
-    assert "consistent-data lost the writes of" in Path("site/index.html").read_text()
+    assert "consistent-data lost the writes of" in Path("site/grid.html").read_text()
+    assert "no time" in Path("site/index.html").read_text()
 
 
 def test_a_workload_runs_without_a_fault():
@@ -430,7 +460,7 @@ def test_the_first_stale_read_of_several_registers_gives_the_time():
     """The stale reads begin 3 s after the kill, long before the history ends."""
     write_scenarios({"consistent": "data"}, workload=make_workload("register") | {"keys": 3})
     sentence = simulate("reads are stale: {from: 3s, for: 1s}")["consistent-data"].sentence
-    assert re.search(r"3 registers .*, 3(\.\d+)? s after the kill$", sentence), sentence
+    assert re.search(r"3 registers .*, 3(\.\d+)? s after the kill: for example", sentence), sentence
 
 
 def test_lost_writes_name_the_later_fault_that_may_have_destroyed_them():

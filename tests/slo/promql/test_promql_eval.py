@@ -18,6 +18,7 @@ from meshkit_chaos.slo.promql import (
     evaluate,
     parse,
 )
+from meshkit_chaos.slo.promql.target_labels import AS_STORED
 
 CLOSED = EvaluationSettings(range_boundaries="closed")
 NAN, INF = math.nan, math.inf
@@ -415,3 +416,19 @@ def test_reused_evaluator_sees_every_change(text: str, settings: EvaluationSetti
     kept = Evaluator(parse(text), settings)
     for at in range(0, 480 * SECOND, 15 * SECOND):
         assert kept.number(storage, at) == Evaluator(kept.query, settings).number(storage, at)
+
+
+@pytest.mark.parametrize(
+    ("stored", "matcher", "found"),
+    [
+        ("1", 'le="1.0"', 1),
+        ("1.0", 'le=~"1|2"', 1),
+        ("1e+06", 'le="1000000"', 1),
+        ("1", 'le!="1.0"', 0),
+        ("10", 'le="1.0"', 0),
+        ("+Inf", 'le="+Inf"', 1),
+    ],
+)
+def test_bucket_bounds_are_compared_as_numbers(stored, matcher, found):
+    """Prometheus 3 stores the bound 1 as 1.0, and its users' queries say so."""
+    assert AS_STORED.selects(parse(f"x{{{matcher}}}").selectors[0], (("__name__", "x"), ("le", stored))) == bool(found)

@@ -11,12 +11,13 @@ from meshkit_chaos.slo.promql import STALE, EvaluationSettings, Evaluator, make_
 from meshkit_chaos.slo.promql.range_functions import OUTLINE_FUNCTIONS, OVER_TIME, RATES
 from meshkit_chaos.slo.promql.selection import select_window
 from meshkit_chaos.verdict.journal.sample_store import GrowingSeries, RecorderView
+from thoroughness import examples
 
 SECOND = 10**9
 VALUES = st.sampled_from([0.0, 0.0, 0.0, 1.0, 2.0, 3.0, 7.5, STALE, math.nan, math.inf])
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(500))
 @given(
     idle=st.lists(st.sampled_from([0.0, 0.0, STALE]), max_size=8),
     later=st.lists(VALUES, max_size=20),

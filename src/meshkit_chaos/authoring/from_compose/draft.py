@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import yaml
 
-from meshkit_chaos.authoring.from_compose.layout import Layout
+from meshkit_chaos.authoring.from_compose.layout import Layout, find_port, is_store
 from meshkit_chaos.authoring.from_compose.services import Service, UserProject
 from meshkit_chaos.environments.kinds.compose.engine.containers import to_member_name
 
@@ -59,12 +59,7 @@ def format_environment(draft: Draft, project: UserProject, folder: Path) -> str:
         "compose": {key: value for key, value in compose.items() if value},
         "members": [_member_entry(member, draft.ports[member.name], common) for member in layout.members],
         "ports": common,
-        "dependencies": [
-            {"name": draft.aliases[dependency.name], "service": dependency.name}
-            if dependency.name in draft.aliases
-            else {"name": dependency.name}
-            for dependency in layout.dependencies
-        ],
+        "dependencies": [entry for service in layout.dependencies for entry in _dependency_entries(service, draft)],
         "clients": [{"name": job.name, "once": True} for job in layout.jobs],
         **draft.keys,
     }
@@ -82,6 +77,13 @@ def _member_entry(service: Service, ports: dict[str, int], common: dict[str, int
     if service.replicas > 1:
         return {"service": service.name, "replicas": service.replicas, **own}
     return {"name": service.name, **own} if own else service.name
+
+
+def _dependency_entries(service: Service, draft: Draft) -> list[dict[str, object]]:
+    if service.name in draft.aliases:
+        return [{"name": draft.aliases[service.name], "service": service.name}]
+    port = find_port(service) if is_store(service) and not draft.base else 0
+    return [{"name": name, **({"ports": {"main": port}} if port else {})} for name in service.member_names]
 
 
 def _format_key(key: str, value: object) -> str:

@@ -23,7 +23,7 @@ def generate_files(compose_files: Sequence[Path], folder: Path, *, pack: Pack | 
         )
     project = read_project(compose_files)
     layout = guess_layout(project.services, servers=ADAPTERS[pack.name].servers if pack else (), chosen=members)
-    draft = Draft(layout, list(project.notes))
+    draft = Draft(layout, [*project.notes, *layout.notes])
     if pack is not None:
         add_pack(draft, pack)
     else:

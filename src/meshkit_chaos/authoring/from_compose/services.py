@@ -73,6 +73,12 @@ class Service:
         hosts = "|".join(map(re.escape, other.host_names))
         return other.name in self.depends_on or bool(re.search(rf"(?<![\w-])(?:{hosts}):\d", self.settings))
 
+    def port_of(self, other: Service) -> int:
+        """Return the port in this service's address of another one, or 0. A bare NAME:NUMBER may be a user and a password."""
+        hosts = "|".join(map(re.escape, other.host_names))
+        found = re.search(rf"(?:://|\bserver\s+|_pass\s+|_ADDR(?:ESS)?=)(?:{hosts}):(\d{{1,5}})(?!\w|\S*@)", self.settings)
+        return int(found[1]) if found and int(found[1]) <= _MAX_PORT else 0
+
 
 def read_service(name: str, model: dict[str, Any]) -> Service:
     """Describe a service of the project that ``compose config`` printed, and read the configuration files that it mounts."""

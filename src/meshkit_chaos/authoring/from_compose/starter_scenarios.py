@@ -6,9 +6,8 @@ import re
 from typing import Final
 
 from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, format_flow
-from meshkit_chaos.authoring.from_compose.layout import container_names, server_ports
+from meshkit_chaos.authoring.from_compose.layout import HEALTH_URL, container_names, find_port
 from meshkit_chaos.authoring.from_compose.services import Service
-from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.scenario.input_files import SCENARIOS
 
 _HEADER: Final = """\
@@ -110,20 +109,15 @@ def _format_scenarios(draft: Draft, faults: dict[str, str], promise: str, requir
 
 
 _ADDRESS: Final = "${member.host}:${member.port.main}"
-_LOOPBACK: Final = r"(?:localhost|127\.0\.0\.1|0\.0\.0\.0)"
-_HEALTH_URL: Final = re.compile(rf"""(?:curl|wget)\b.*?[\s"'](?:http://)?{_LOOPBACK}(?::(\d+))?(/[\w./-]*)?(?![^\s"';|])""")
-"""Matches no URL with a user or a query, because either may contain a password."""
 _REQUEST_OPTIONS: Final = re.compile(r" (-[a-zA-Z]*[uHXd]|--(user|header|http-user|request|data|post))")
-_HEALTH_PORT: Final = re.compile(rf"{_LOOPBACK}[: /](\d+)")
-_PORT_SETTINGS: Final = r"port|listen|listen-addr(?:ess)?|(?:HTTP_|SERVER_)?PORT|(?!\w*ADVERTISED)\w*LISTEN(?:ERS|_ADDR|_PORT)?"
 _RECOVER_S: Final = 30
 _MAX_HEALTH_DELAY_S: Final = 300
 
 
 def add_starter_scenarios(draft: Draft) -> None:
-    """Add the members' ports, their readiness check and a scenario file. Raises UsageError if a member has no known port."""
+    """Add the members' ports, their readiness check and a scenario file."""
     members = draft.layout.members
-    draft.ports = {member.name: {"main": _guess_port(member)} for member in members}
+    draft.ports = {member.name: {"main": find_port(member)} for member in members}
     paths = {_health_path(member) for member in members}
     path = paths.pop() if len(paths) == 1 else ""
     kind, request = ("http", {"url": f"http://{_ADDRESS}{path}"}) if path else ("tcp", {"address": _ADDRESS})
@@ -150,21 +144,5 @@ def add_starter_scenarios(draft: Draft) -> None:
 
 def _health_path(service: Service) -> str:
     """Return the path that a service's health check requests, or "" unless that is a plain GET request."""
-    found = _HEALTH_URL.search(service.health_check)
+    found = HEALTH_URL.search(service.health_check)
     return found[2] or "/" if found and not _REQUEST_OPTIONS.search(service.health_check) else ""
-
-
-def find_port(service: Service) -> int:
-    """Return the port that a service most likely listens on, or 0."""
-    if found := _HEALTH_URL.search(service.health_check) or _HEALTH_PORT.search(service.health_check):
-        return int(found[1] or 80)
-    return next(iter((*server_ports(service).values(), *service.ports)), 0) or service.port_setting(_PORT_SETTINGS)
-
-
-def _guess_port(service: Service) -> int:
-    if port := find_port(service):
-        return port
-    raise UsageError(
-        f"the Compose file shows no port of the service {service.name}, so the scenarios could not probe it",
-        hint="add `expose: [PORT]` to the service, or choose other members with --member SERVICE",
-    )

@@ -8,13 +8,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
+import yaml
+
 from meshkit_chaos.authoring.from_compose.draft import ENVIRONMENT_FILE, Draft, format_keys
 from meshkit_chaos.authoring.from_compose.generator import find_fitting_packs
-from meshkit_chaos.authoring.from_compose.layout import Layout, is_tool, server_of
+from meshkit_chaos.authoring.from_compose.layout import Layout, is_store, is_tool, server_of
 from meshkit_chaos.authoring.from_compose.pack_adaptation import ADAPTERS, rewrite
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Container, Snapshot, read_containers, reference_of
 from meshkit_chaos.authoring.from_kubernetes.pack_adaptation import PACKS, adapt_pack
-from meshkit_chaos.authoring.from_kubernetes.starter_scenarios import add_starter_scenarios
+from meshkit_chaos.authoring.from_kubernetes.starter_scenarios import add_starter_scenarios, distance_from_service, guess_port
 from meshkit_chaos.authoring.packs import Pack
 from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import dig, name_of
@@ -39,12 +41,16 @@ def generate_files(snapshot: Snapshot, *, pack: Pack | None, members: Sequence[s
     pods = [read_containers(workload, snapshot) for workload in snapshot.workloads]
     _check_request(pods, members)
     servers = ADAPTERS[pack.name].servers if pack and pack.name in ADAPTERS else ()
-    chosen = _name_members([one for pod in pods for one in _choose_containers(pod, servers=servers, names=members)])
-    stores = []
-    if pack and pack.name == "meshkit" and len(chosen) > 1 and (single := [one for one in chosen if one.replicas == 1]):
+    chosen = _name_members([one for pod in pods for one in _choose_containers(pod, snapshot, servers=servers, names=members)])
+    stores: list[Container] = []
+    notes = list(snapshot.notes)
+    if pack is None:
+        chosen, stores, unclear = _sort_workloads(chosen, snapshot, names=members)
+        notes += (f"{reference_of(one.workload)} is left out, because it shows no TCP port to probe" for one in unclear)
+    elif pack.name == "meshkit" and len(chosen) > 1 and (single := [one for one in chosen if one.replicas == 1]):
         chosen.remove(single[-1])
         stores = [replace(single[-1], name="leases")]
-    draft = Draft(Layout(members=[*chosen], dependencies=[*stores], jobs=[], others=[]), list(snapshot.notes))
+    draft = Draft(Layout(members=[*chosen], dependencies=[*stores], jobs=[], others=[]), notes)
     if pack is not None:
         adapt_pack(draft, pack, members=chosen, snapshot=snapshot)
     else:
@@ -61,7 +67,10 @@ def generate_files(snapshot: Snapshot, *, pack: Pack | None, members: Sequence[s
 
 
 def first_command(draft: Draft) -> str:
-    writes = "\nworkloads:" in draft.files[SCENARIOS] or any("writes: true" in text for text in draft.files.values())
+    workloads = yaml.safe_load(draft.files[SCENARIOS]).get("workloads", {}).values()
+    writes = any(one["model"] != "requests" for one in workloads) or any(
+        "writes: true" in text for text in draft.files.values()
+    )
     return "meshkit-chaos run --tag smoke" + " --allow-writes" * writes
 
 
@@ -77,8 +86,10 @@ def _check_request(pods: Sequence[Sequence[Container]], members: Sequence[str]) 
             )
 
 
-def _choose_containers(pod: Sequence[Container], *, servers: Sequence[str], names: Sequence[str]) -> list[Container]:
-    """Return the named containers of a pod, or else those that run one of ``servers``, or else its main container."""
+def _choose_containers(
+    pod: Sequence[Container], snapshot: Snapshot, *, servers: Sequence[str], names: Sequence[str]
+) -> list[Container]:
+    """Return the named containers of a pod, or else those that run one of ``servers``, or else the one behind its Service."""
     if found := [one for one in pod if one.name in names] or [one for one in pod if server_of(one) in servers]:
         return found
     if servers:
@@ -86,7 +97,26 @@ def _choose_containers(pod: Sequence[Container], *, servers: Sequence[str], name
             f"no container of {reference_of(pod[0].workload)} seems to run {' or '.join(servers)}",
             hint=f"omit --mesh, or name the container with --member; available: {', '.join(one.name for one in pod)}",
         )
-    return [min(pod, key=lambda one: (is_tool(one), one.name != default_container(one.workload)))]
+    default = default_container(pod[0].workload)
+    return [min(pod, key=lambda one: (distance_from_service(one, snapshot), is_tool(one), one.name != default))]
+
+
+def _sort_workloads(
+    containers: Sequence[Container], snapshot: Snapshot, *, names: Sequence[str]
+) -> tuple[list[Container], list[Container], list[Container]]:
+    """Return the members, the dependencies, and the containers without a known port. A dependency has a single replica."""
+    unclear = [one for one in containers if not guess_port(one, snapshot)]
+    required = unclear if len(unclear) == len(containers) else [one for one in unclear if one.spec["name"] in names]
+    if required:
+        raise UsageError(
+            f"{reference_of(required[0].workload)} shows no TCP port of its container {required[0].spec['name']}, so it cannot "
+            "be probed",
+            hint="add `ports` or a readiness probe to the container, or choose another one with --member CONTAINER",
+        )
+    clear = [one for one in containers if one not in unclear]
+    stores = [one for one in clear if is_store(one) and one.replicas == 1 and one.spec["name"] not in names]
+    members = [one for one in clear if one not in stores]
+    return (members, stores, unclear) if members else (stores, [], unclear)
 
 
 def _name_members(containers: Sequence[Container]) -> list[Container]:
@@ -109,7 +139,7 @@ def _set_time_limits(draft: Draft, containers: Sequence[Container]) -> None:
     draft.keys["ready"] = {**draft.keys["ready"], "within": f"{ready_s}s"}
     draft.keys["stop_within"] = f"{grace_s + _EXIT_MARGIN_S}s"
     draft.notes.append(f"a member may take {ready_s} s to become ready, and its grace period is {grace_s} s")
-    restarts = sum(container.replicas for container in containers) if draft.base else 1
+    restarts = sum(container.replicas for container in containers)
     minutes = _MIN_TIMEOUT_MINUTES + math.ceil(restarts * (grace_s + ready_s) / 60)
     rewrite(draft, r"^(?=    steps:)", f"    timeout: {minutes}m\n")
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from meshkit_chaos.authoring.from_compose.draft import Draft, format_flow
-from meshkit_chaos.authoring.from_compose.starter_scenarios import add_scenario_file, find_port
+from meshkit_chaos.authoring.from_compose.layout import container_names, find_port
+from meshkit_chaos.authoring.from_compose.starter_scenarios import add_scenario_file
 from meshkit_chaos.authoring.from_kubernetes.cluster_reader import Container, Snapshot, reference_of
-from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.environments.kinds.kubernetes.checks.problems import Strategy
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import KubeObject, dig, name_of
 from meshkit_chaos.environments.kinds.kubernetes.pods.services import cluster_addresses, find_routing_preference
 from meshkit_chaos.environments.kinds.kubernetes.pods.timing import readiness_lag_s, readiness_probes
@@ -22,7 +23,7 @@ _READY_STATUSES: Final = (200, 201, 202, 204, 301, 302, 303, 307, 308)
 _PUBLIC_HEADERS: Final = frozenset({"host", "accept", "user-agent", "x-forwarded-proto"})
 _UNSAFE_PATH: Final = re.compile(r"(?i)\?.*(token|key|pass|secret|auth)|[\s$]")
 _SERVICE_INDICATOR: Final = """\
-  service-up:
+  {name}:
     probe: # takes the same way as a client in the cluster
       {check}
       every: 500ms
@@ -30,6 +31,14 @@ _SERVICE_INDICATOR: Final = """\
       need: all
     description: requests to the Service {service} succeed
 """
+_SERVICE_LOAD: Final = """\
+  {name}: # {rate} requests a second, each on a new connection, as from a client in the cluster
+    model: requests
+    rate: {rate}
+    timeout: 5s
+    {request}
+"""
+_LOAD_RATE: Final = 50
 _SERVICE_SCENARIO: Final = """
   - id: service-survives-crash
     title: When one container is killed, {promise}
@@ -39,11 +48,43 @@ _SERVICE_SCENARIO: Final = """
     objectives:
       - {objective}
 """
+_DEPLOYMENT_SCENARIOS: Final = """
+  - id: {name}-rollout # needs --allow-upgrade
+    title: When {name} is rolled out, {rollout.promise}
+    steady_state: {{for: 2s, within: 60s, indicators: {indicators}}}
+    blast_radius: {{members: {unavailable}}} # as many as the Deployment's strategy takes down
+    steps:
+      - {{fault: rollout, target: {{names: {names}}}}}
+    objectives:
+      - {rollout.objective}
+
+  - id: {name}-drained # needs --allow-cordon
+    title: When a node of {name} is drained, {drain.promise}
+    steady_state: {{for: 2s, within: 60s, indicators: {indicators}}}
+    blast_radius: {{members: {everyone}}} # all members may be on that node
+    steps:
+      - {{fault: drain-node, target: {{names: {names}, count: 1}}, hold: 20s}}
+    objectives:
+      - {drain.objective}
+"""
+_METRICS_NAME: Final = re.compile("metrics|exporter")
+
+
+class _ServiceChecks(NamedTuple):
+    """The names of the indicator and the request load that use a Service. Each is empty if there is none."""
+
+    indicator: str = ""
+    load: str = ""
+
+
+class _Goal(NamedTuple):
+    promise: str
+    objective: str
 
 
 def add_starter_scenarios(draft: Draft, members: Sequence[Container], snapshot: Snapshot) -> None:
-    """Add the members' ports, readiness check and metrics, and a scenario file. Raises UsageError if a port is unknown."""
-    draft.ports = {member.name: {"main": _guess_port(member, snapshot)} for member in members}
+    """Add the members' ports, readiness check and metrics, and a scenario file."""
+    draft.ports = {member.name: {"main": guess_port(member, snapshot)} for member in members}
     probes = [_http_probe(member) for member in members]
     probe = probes[0] if probes.count(probes[0]) == len(probes) else {}
     check = _build_check(probe, _ADDRESS)
@@ -72,7 +113,17 @@ def add_starter_scenarios(draft: Draft, members: Sequence[Container], snapshot: 
         ready_s=recover_s if has_probes else 0,
         ready_lag_s=max(_readiness_lag_s(member, copied=bool(probe)) for member in members),
     )
-    _add_service_scenario(draft, members[0], snapshot, probe=probe, recover_s=recover_s)
+    for reference in dict.fromkeys(reference_of(member.workload) for member in members):
+        containers = [member for member in members if reference_of(member.workload) == reference]
+        served = min(containers, key=lambda member: distance_from_service(member, snapshot))
+        is_first, is_deployment = members[0] in containers, served.workload["kind"] == "Deployment"
+        if not (is_first or is_deployment):
+            continue
+        checks = _add_service_checks(draft, served, snapshot, name="service-up" if is_first else f"{served.name}-served")
+        if checks.indicator and is_first:
+            _add_crash_scenario(draft, served, recover_s=recover_s)
+        if is_deployment:
+            _add_deployment_scenarios(draft, containers, checks, recover_s=recover_s)
 
 
 def _http_probe(member: Container) -> dict[str, Any]:
@@ -113,17 +164,27 @@ def _readiness_lag_s(member: Container, *, copied: bool) -> int:
     return readiness_lag_s(probe for name, probe in probes if not (copied and name == member.spec["name"]))
 
 
-def _guess_port(member: Container, snapshot: Snapshot) -> int:
-    def probed(probe: str) -> list[int]:
-        return [member.port_number(dig(member.spec, f"{probe}.{kind}.port", 0)) for kind in ("httpGet", "tcpSocket", "grpc")]
+def _probed_ports(member: Container, probe: str) -> list[int]:
+    return [member.port_number(dig(member.spec, f"{probe}.{kind}.port", 0)) for kind in ("httpGet", "tcpSocket", "grpc")]
 
+
+def guess_port(member: Container, snapshot: Snapshot) -> int:
+    """Return the port on which to probe a container, or 0."""
     targets = [target for _, _, target in _routes(member, snapshot)]
-    if port := next(filter(None, (*probed("readinessProbe"), find_port(member), *targets, *probed("livenessProbe"))), 0):
-        return port
-    raise UsageError(
-        f"{reference_of(member.workload)} shows no TCP port of its container {member.spec['name']}, so it cannot be probed",
-        hint="add `ports` or a readiness probe to the container, or choose another one with --member CONTAINER",
-    )
+    ports = (*_probed_ports(member, "readinessProbe"), find_port(member), *targets, *_probed_ports(member, "livenessProbe"))
+    return next(filter(None, ports), 0)
+
+
+def distance_from_service(container: Container, snapshot: Snapshot) -> int:
+    """Return 0 if a Service leads to a port of a container, 1 if it may, and otherwise 2. Routes to metrics do not count."""
+    targets = {
+        target
+        for service, _, target in _routes(container, snapshot)
+        if target != container.port_number("metrics") and not _METRICS_NAME.search(f"{name_of(service)} {container.name}")
+    }
+    if targets & {*container.ports, *_probed_ports(container, "readinessProbe"), find_port(container)}:
+        return 0
+    return 1 if targets and not container.ports else 2
 
 
 def find_metrics(member: Container, snapshot: Snapshot) -> tuple[int, str]:
@@ -152,19 +213,44 @@ def _add_metrics(draft: Draft, members: Sequence[Container], snapshot: Snapshot)
     draft.notes.append("the metrics URL comes from the prometheus.io annotations")
 
 
-def _add_service_scenario(
-    draft: Draft, member: Container, snapshot: Snapshot, *, probe: dict[str, Any], recover_s: int
-) -> None:
-    """Add a probe through a Service. It is not part of the smoke test, because a NetworkPolicy may block the client pod."""
+def _add_service_checks(draft: Draft, member: Container, snapshot: Snapshot, *, name: str) -> _ServiceChecks:
+    """Add the probe ``name`` through a suitable Service and, for a Deployment, a request load.
+
+    They are not part of the smoke test, because a NetworkPolicy may block the client pod.
+    """
     routes, main = [one for one in _routes(member, snapshot) if cluster_addresses(one[0])], draft.ports[member.name]["main"]
     if not routes:
-        return
+        draft.notes.append(f"no Service with a cluster IP leads to {member.name}, so its pods are only probed directly")
+        return _ServiceChecks()
     service, port, target = min(routes, key=lambda one: (one[2] != main, len(name_of(one[0]))))
     if member.replicas > 1 and (setting := find_routing_preference(service)):
         draft.notes.append(f"the Service {name_of(service)} is not probed: with `{setting}`, one client reaches only some pods")
-        return
+        return _ServiceChecks()
     address = f"{name_of(service)}.{snapshot.namespace}.svc:{port}"
-    check = format_flow(_build_check(probe if target == main else {}, address))[1:-1]
+    check = format_flow(_build_check(_http_probe(member) if target == main else {}, address))[1:-1]
+    indicator = _SERVICE_INDICATOR.format(name=name, check=check, service=name_of(service))
+    draft.files[SCENARIOS] = draft.files[SCENARIOS].replace("\nscenarios:", f"{indicator}\nscenarios:")
+    draft.notes.append(f"the indicator {name} probes {address} from a client pod")
+    if member.workload["kind"] != "Deployment":
+        return _ServiceChecks(name)
+    if not (request := _build_load_request(member, address) if target == main else {}):
+        draft.notes.append(f"{name} can miss a short outage; to count lost requests, add a workload with `model: requests`")
+        return _ServiceChecks(name)
+    load = f"{member.name}-traffic"
+    entry = _SERVICE_LOAD.format(name=load, rate=_LOAD_RATE, request=format_flow(request)[1:-1])
+    before, _, after = draft.files[SCENARIOS].partition("\nindicators:")
+    draft.files[SCENARIOS] = before + "\nworkloads:\n" * ("\nworkloads:" not in before) + f"{entry}\nindicators:{after}"
+    return _ServiceChecks(name, load)
+
+
+def _build_load_request(member: Container, address: str) -> dict[str, Any]:
+    """Return the request of an HTTP or gRPC readiness probe, or nothing. A load needs a response to count."""
+    if grpc := dig(member.spec, "readinessProbe.grpc", {}):
+        return {"grpc": {"address": address} | ({"service": grpc["service"]} if grpc.get("service") else {})}
+    return _build_check(probe, address) if (probe := _http_probe(member)) else {}
+
+
+def _add_crash_scenario(draft: Draft, member: Container, *, recover_s: int) -> None:
     promise = "the Service fails for at most 5 seconds after its exit and after its start"
     objective = "{stay: service-up, during: hold, allowed: 25%, tolerate: 0s}"
     objective += "\n      - {recover: service-up, within: 5s, settle: 5s, disturbance: optional}"
@@ -178,9 +264,30 @@ def _add_service_scenario(
         fault, hold, promise = "restart", "", f"the Service recovers within {recover_s} seconds"
         objective = f"{{converge: service-up, within: {recover_s}s, disturbance: optional}}"
         objective += f"\n      - {{converge: all-up, within: {recover_s}s}}"
-    indicator = _SERVICE_INDICATOR.format(check=check, service=name_of(service))
-    scenario = _SERVICE_SCENARIO.format(
+    draft.files[SCENARIOS] += _SERVICE_SCENARIO.format(
         fault=fault, hold=hold, promise=promise, objective=objective, names=format_flow(member.member_names)
     )
-    draft.files[SCENARIOS] = draft.files[SCENARIOS].replace("\nscenarios:", f"{indicator}\nscenarios:") + scenario
-    draft.notes.append(f"the scenario service-survives-crash probes {address} from a client pod")
+
+
+def _add_deployment_scenarios(draft: Draft, containers: Sequence[Container], checks: _ServiceChecks, *, recover_s: int) -> None:
+    """Add a rollout and a drain of one Deployment."""
+    first, indicator = containers[0], checks.indicator
+    replace_s = recover_s + first.grace_s
+
+    def recovers(limit_s: int) -> _Goal:
+        return _Goal(f"no outage lasts over {limit_s}s", f"{{always: {indicator or 'all-up'}, tolerate: {limit_s}s}}")
+
+    stays_up = _Goal("every probe of its Service succeeds", f"{{always: {indicator}, tolerate: 0s}}")
+    if checks.load:
+        stays_up = _Goal("no request to its Service fails", f"{{serve: {checks.load}, failed: 0}}")
+    draft.files[SCENARIOS] += _DEPLOYMENT_SCENARIOS.format(
+        name=first.name,
+        names=format_flow(container_names(containers)),
+        indicators=format_flow(["all-up", indicator] if indicator else ["all-up"]),
+        unavailable=max(1, Strategy.of(first.workload).unavailable) * len(containers),
+        everyone=len(container_names(draft.layout.members)),
+        rollout=stays_up if indicator else recovers(replace_s * first.replicas),
+        # An eviction removes a pod before its replacement starts, so a single replica always has an outage.
+        drain=stays_up if indicator and first.replicas > 1 else recovers(replace_s),
+    )
+    draft.notes.append(f"{first.name}-rollout needs `run --allow-upgrade`, and {first.name}-drained needs `run --allow-cordon`")

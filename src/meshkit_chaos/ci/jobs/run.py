@@ -17,7 +17,7 @@ from meshkit_chaos.base.logs import logger
 from meshkit_chaos.ci.jobs.context import JobContext, with_tested_commit
 from meshkit_chaos.ci.jobs.series import plan_series, read_series, select_series
 from meshkit_chaos.ci.jobs.steps import Steps
-from meshkit_chaos.ci.jobs.variables import GIT_TOKEN, changed_variables, remove_secret_files, secret_files
+from meshkit_chaos.ci.jobs.variables import FETCHED, TOKEN_VARIABLES, changed_variables, remove_secret_files, secret_files
 from meshkit_chaos.ci.jobs.workspace import (
     build_and_keep,
     find_unfinished,
@@ -26,6 +26,8 @@ from meshkit_chaos.ci.jobs.workspace import (
     roll_back,
     start_results,
 )
+from meshkit_chaos.ci.needs import list_file_needs
+from meshkit_chaos.environments.needs import Need
 from meshkit_chaos.gate.evidence.commits import pin_subject
 from meshkit_chaos.gate.retest import prepare_run
 from meshkit_chaos.run.execute import run_scenarios
@@ -130,8 +132,8 @@ def select_tags(project: ProjectSettings, options: RunJobOptions) -> tuple[str, 
 
 @contextlib.contextmanager
 def unprivileged(project: ProjectSettings) -> Iterator[None]:
-    """Work in the project's directory without the git token."""
-    with contextlib.chdir(project.folder), changed_variables({GIT_TOKEN: None}):
+    """Work in the project's directory without the git token, and without the means to request an OIDC token."""
+    with contextlib.chdir(project.folder), changed_variables(dict.fromkeys((*TOKEN_VARIABLES, FETCHED))):
         yield
 
 
@@ -174,6 +176,27 @@ def run_scenario_files(
                 pool.run_all(partial(run_request, target, request, pool) for request in side_by_side)
             steps.stopped |= bool(signals.received)
     _run_series(steps, job, finished, options, deadline)
+
+
+def list_job_needs(
+    job: JobContext,
+    project: ProjectSettings,
+    options: RunJobOptions,
+    environment: str | None,
+    cluster: str | None,
+    build: str | None,
+) -> list[Need]:
+    """Return what this job's scenarios need, according to the checkout. For a given ``build``, tags select nothing.
+
+    Invalid files and options are reported later, by the job itself.
+    """
+    needs = []
+    options = replace(options, trigger="on-demand") if build else with_trigger(options, job)
+    with contextlib.suppress(ChaosError), contextlib.chdir(project.folder):
+        for target in list_targets(project, environment, cluster):
+            for file, selection in select_by_file(project, options).items():
+                needs += list_file_needs(Path(file), Path(target.environment) if target.environment else None, selection)
+    return needs
 
 
 def _shares_jobs(environment: str, jobs: Jobs) -> bool:

@@ -53,10 +53,12 @@ def write_series(job: TrustedJob) -> None:
     subject = Subject(pairs={"commit": commit} | ({"branch": branch} if branch else {}))
     with open_history(job.history, artifacts=job.artifacts) as history:
         series = find_open_series(open_sources(history, history, policy, subject, now=SystemClock().wall_ns(), ref=job.ref))
-    for pending in series:
-        logger.info(
-            f"{pending.scenario} failed recently, and needs {format_count(pending.runs, 'more passing run')} {pending.place}"
-        )
+    longest: dict[tuple[str, Place], int] = {}
+    for pending in series:  # several requirements may ask for a series, and the longest comes first
+        longest.setdefault((pending.scenario, pending.place), pending.runs)
+    for (scenario, place), runs in longest.items():
+        where = f" in {place}" if str(place) else ""
+        logger.info(f"{scenario} failed recently, and needs {format_count(runs, 'more passing run')}{where}")
     (job.workspace / SERIES).parent.mkdir(exist_ok=True)
     (job.workspace / SERIES).write_bytes(encode_pretty(SeriesFile(commit=commit, series=tuple(series))))
 

@@ -39,6 +39,8 @@ class Steps:
     console: Console
     exit_code: int = 0
     stopped: bool = False
+    is_delegated: bool = False
+    """Whether a privileged process has done the steps and printed their results."""
     done: list[tuple[list[str], int]] = field(default_factory=list)
 
     def run(self, title: Sequence[str | Path], work: Callable[[], int], *, tolerate: int = 0) -> int:

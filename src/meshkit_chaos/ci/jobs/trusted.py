@@ -18,7 +18,7 @@ from meshkit_chaos.base.logs import logger
 from meshkit_chaos.base.redaction.credentials import without_password
 from meshkit_chaos.ci.jobs.context import JobContext
 from meshkit_chaos.ci.jobs.steps import Steps, show_storage_failure
-from meshkit_chaos.ci.jobs.variables import GIT_TOKEN, changed_variables, git_variables, job_token
+from meshkit_chaos.ci.jobs.variables import FETCHED, GIT_TOKEN, changed_variables, git_variables, job_token
 from meshkit_chaos.gate.backtest import MINIMUM_WINDOW, pass_window
 from meshkit_chaos.gate.evidence.commits import with_full_hashes
 from meshkit_chaos.gate.reading import read_policy
@@ -97,6 +97,8 @@ def read_job_project(job: JobContext, *, holds_secrets: bool) -> ProjectSettings
 def fetch_branches(job: JobContext) -> str:
     """Fetch all branches for a job that may have no token, and return the trusted branch's ref."""
     ref = f"{_ORIGIN}{job.require_trusted_branch()}"
+    if os.environ.get(FETCHED):
+        return ref
     try:
         fetch_source_history(fetch_trusted_project(job).history)
     except CannotRun:

@@ -6,9 +6,10 @@ import base64
 import hashlib
 import os
 import shutil
+import sys
 import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -18,6 +19,10 @@ from meshkit_chaos.base.git import config_in_variables, config_variables, git_ou
 from meshkit_chaos.scenario.project.settings import Cluster
 
 GIT_TOKEN: Final = "CHAOS_GIT_TOKEN"  # noqa: S105  # the name of a variable
+TOKEN_VARIABLES: Final = (GIT_TOKEN, "ACTIONS_ID_TOKEN_REQUEST_TOKEN", "ACTIONS_ID_TOKEN_REQUEST_URL")
+"""What the code under test does not get. GitHub gives the last two to every step of a job that may log in with OIDC."""
+FETCHED: Final = "MESHKIT_CHAOS_FETCHED"
+"""Set for a command that has already fetched, and has then restarted without its tokens."""
 _FILE_PREFIX: Final = "CHAOS_FILE_"
 
 
@@ -38,6 +43,20 @@ def changed_variables(changes: Mapping[str, str | None]) -> Iterator[None]:
         yield
     finally:
         apply(before)
+
+
+def restart_without_tokens() -> None:
+    """Replace this process with the same command without its tokens, if it was started with any. Call this after fetching.
+
+    Removing a variable is not enough, because /proc shows the variables that a process was started with.
+    """
+    initial: list[bytes] = []
+    with suppress(OSError):
+        initial = Path("/proc/self/environ").read_bytes().split(b"\0")
+    if any(os.fsencode(f"{name}={os.environ[name]}") in initial for name in TOKEN_VARIABLES if name in os.environ):
+        kept = {name: value for name, value in os.environ.items() if name not in TOKEN_VARIABLES}
+        sys.stdout.flush()
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], {**kept, FETCHED: "1"})  # noqa: S606  # our own command
 
 
 def unset_inputs() -> dict[str, None]:

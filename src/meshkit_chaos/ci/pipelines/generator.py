@@ -19,7 +19,9 @@ from jinja2 import DictLoader, Environment, StrictUndefined
 
 from meshkit_chaos import __version__
 from meshkit_chaos.ci.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.ci.pipelines.privileges import format_needs
 from meshkit_chaos.ci.pipelines.settings import PipelineSettings
+from meshkit_chaos.environments.needs import SUDO_PRIVILEGES
 from meshkit_chaos.scenario.project.settings import is_database
 
 # The GitHub actions that the generated workflows use, each pinned to a commit.
@@ -52,6 +54,8 @@ PINS: Final = MappingProxyType({pin.action.partition("/")[2].replace("-", "_"): 
 
 
 CONSTRAINTS: Final = "chaos-constraints.txt"
+_ALLOW_NAMESPACES: Final = "sudo sysctl --ignore kernel.apparmor_restrict_unprivileged_userns=0 && sudo chmod 666 /dev/net/tun"
+"""What Ubuntu needs for an isolated network without root. It lasts until the machine restarts."""
 _DRIVERS: Final = {"s3": "obstore", "postgres": "'psycopg[binary]'"}
 _INSTALL_PLACEHOLDER: Final = (
     "# Do not install meshkit-chaos by name: anyone could register that name on a public index. Use one of these sources:",
@@ -70,10 +74,12 @@ def render_pipeline_files(platform: str, settings: PipelineSettings) -> dict[str
     paths = {
         **ci.templates,
         **ci.user_templates,
+        **(ci.login_templates if settings.logs_in else {}),
         **(ci.notification_templates if settings.project.routes else {}),
         **(ci.comparison_templates if settings.compare else {}),
     }
     values = {"settings": settings, "project": settings.project, "pin": PINS, "install": _install_lines(settings)}
+    values["needs"] = list(format_needs(settings))
     texts = {path: environment.get_template(f"{platform}/{name}").render(values) for name, path in paths.items()}
     if settings.pins_dependencies:
         pinned = (importlib.resources.files("meshkit_chaos.ci.pipelines") / "constraints.txt").read_text(encoding="utf-8")
@@ -125,6 +131,8 @@ def _jinja_environment() -> Environment:
         lstrip_blocks=True,
         keep_trailing_newline=True,
     )
+    environment.filters["sudo"] = lambda privileges: " --sudo" if SUDO_PRIVILEGES & privileges else ""
+    environment.globals["allow_namespaces"] = _ALLOW_NAMESPACES
     environment.filters["quoted"] = _quote_yaml
     environment.filters["flow"] = _flow_yaml
     return environment

@@ -14,6 +14,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.base.errors import UsageError
+from meshkit_chaos.environments.needs import Need, Privilege, privileges_of
 from meshkit_chaos.scenario.project.loader import is_cron
 from meshkit_chaos.scenario.project.settings import (
     DEFAULT_REMOTE,
@@ -44,6 +45,9 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     command: str
 
     install: tuple[str, ...] = ()
+    install_secrets: tuple[str, ...] = ()
+    login_secrets: tuple[str, ...] = ()
+    oidc: bool = False
     python: str = "3.13"
     branch: str = "main"
     runs_on: tuple[str, ...] = ()
@@ -65,6 +69,27 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     """Whether an environment upgrades from the last release, which is found in the git history."""
     has_running_system: bool = False
     """Whether the scenarios run on a system that they do not deploy."""
+    privileges: frozenset[Privilege] = frozenset()
+    """What the scenarios need in the nightly environments."""
+    compare_privileges: frozenset[Privilege] = frozenset()
+    needs: tuple[tuple[str, tuple[Need, ...]], ...] = ()
+    """The needs behind these privileges, by environment. An empty name stands for those that the scenario files name."""
+
+    def places_without(self, privilege: Privilege) -> list[str]:
+        """Return the project's clusters, or else its environments, whose scenarios do not need a privilege."""
+        places = {one.id: one.environment for one in self.project.clusters} or {one: one for one in self.project.environments}
+        without = {name for name, needs in self.needs if privilege not in privileges_of(needs)}
+        return [place for place, name in places.items() if name in without]
+
+    @property
+    def logs_in(self) -> bool:
+        """Whether the jobs that run scenarios for a branch run the user's login steps."""
+        return bool(self.login_secrets or self.oidc)
+
+    @property
+    def has_own_runners(self) -> bool:
+        """Whether a job may run scenarios on a machine that outlives it, whose settings it must not change."""
+        return bool(self.runs_on) or any(cluster.runs_on for cluster in self.project.clusters)
 
     @property
     def run_minutes(self) -> int:
@@ -89,7 +114,7 @@ class PipelineSettings(Struct, frozen=True, kw_only=True):
     @property
     def holds_secrets(self) -> bool:
         """Whether the jobs that run scenarios have secrets, and so must read the project file from the trusted branch."""
-        return bool(self.run_secrets or self.project.clusters)
+        return bool(self.run_secrets or self.project.clusters or self.logs_in)
 
     @property
     def nightly_jobs(self) -> tuple[dict[str, str], ...]:
@@ -138,13 +163,15 @@ def validate_settings(settings: PipelineSettings) -> PipelineSettings:
             raise UsageError(
                 f"{option} {invalid[0]!r} cannot be used in a pipeline", hint="use only letters, digits, `_`, `-` and `.`"
             )
-    if invalid := [name for name in (*settings.secrets, *settings.run_secrets) if not _VARIABLE.fullmatch(name)]:
+    secrets = (*settings.secrets, *settings.run_secrets, *settings.install_secrets, *settings.login_secrets)
+    if invalid := [name for name in secrets if not _VARIABLE.fullmatch(name)]:
         raise UsageError(
             f"the secret {invalid[0]!r} is not a valid name for a pipeline variable", hint="use only letters, digits and `_`"
         )
     if invalid := [line for line in settings.install if _EXPRESSION.search(line) or not line.isprintable()]:
         raise UsageError(
-            f"--install {invalid[0]!r} contains a CI expression", hint="use plain shell, with one line per --install option"
+            f"--install {invalid[0]!r} contains a CI expression",
+            hint="use plain shell, with one line per --install option; for a secret, write $NAME and add --install-secret NAME",
         )
     if not _PYTHON_VERSION.fullmatch(settings.python):
         raise UsageError(f"--python {settings.python!r} is not a Python version", hint="for example, 3.13")

@@ -13,6 +13,7 @@ from meshkit_chaos.cli.history.options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
     ALLOW_CORDON,
+    ALLOW_LOAD,
     ALLOW_UPGRADE,
     ALLOW_WRITES,
     CONTEXT,
@@ -83,6 +84,7 @@ FOUND, NOT_SURE, DIRTY = 0, 2, 3
 @HISTORY
 @ALLOW
 @ALLOW_WRITES
+@ALLOW_LOAD
 @ALLOW_UPGRADE
 @ALLOW_CORDON
 @FORMAT
@@ -101,6 +103,7 @@ def shrink_command(
     history: str,
     allow: bool,
     allow_writes: bool,
+    allow_load: bool,
     allow_upgrade: bool,
     allow_cordon: bool,
     form: str,
@@ -121,7 +124,7 @@ def shrink_command(
         out=out,
         environment=environment or find_recorded_environment(failed.started),
         variables=parse_key_values(given, option="--var"),
-        allow=Permissions(commands=allow, writes=allow_writes, upgrade=allow_upgrade, cordon=allow_cordon),
+        allow=Permissions(commands=allow, writes=allow_writes, load=allow_load, upgrade=allow_upgrade, cordon=allow_cordon),
         history=history,
         error_rate=error,
         first=first,

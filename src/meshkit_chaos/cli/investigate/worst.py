@@ -16,6 +16,7 @@ from meshkit_chaos.cli.history.options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
     ALLOW_CORDON,
+    ALLOW_LOAD,
     ALLOW_UPGRADE,
     ALLOW_WRITES,
     CONTEXT,
@@ -62,6 +63,7 @@ _MAX_RUNS: Final = 1000
 @HISTORY
 @ALLOW
 @ALLOW_WRITES
+@ALLOW_LOAD
 @ALLOW_UPGRADE
 @ALLOW_CORDON
 @FORMAT
@@ -78,6 +80,7 @@ def worst_command(
     history: str,
     allow: bool,
     allow_writes: bool,
+    allow_load: bool,
     allow_upgrade: bool,
     allow_cordon: bool,
     form: str,
@@ -100,7 +103,7 @@ def worst_command(
         file=file,
         environment=environment,
         variables=variables,
-        allow=Permissions(commands=allow, writes=allow_writes, upgrade=allow_upgrade, cordon=allow_cordon),
+        allow=Permissions(commands=allow, writes=allow_writes, load=allow_load, upgrade=allow_upgrade, cordon=allow_cordon),
         locking=Locking(history=history),
     )
     with search_worst_offset(

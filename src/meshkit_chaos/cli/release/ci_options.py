@@ -77,7 +77,7 @@ def job_command(job: Callable[..., Mapping[str, str] | None]) -> Callable[..., i
         )
         with interrupting(), contextlib.redirect_stdout(sys.stderr if form == "json" else sys.stdout):
             outputs = job(steps, **parameters)
-        if form == "json":
+        if form == "json" and not steps.is_delegated:
             done = [{"command": words, "exit_code": code} for words, code in steps.done]
             click.echo(format_json({"exit_code": steps.exit_code, "steps": done, "outputs": outputs or {}}))
         return steps.exit_code

@@ -55,7 +55,7 @@ def parse_subject(labels: tuple[str, ...], digests: tuple[str, ...]) -> Subject:
             members |= parse_key_values([digest], option="--digest")
         else:
             raise UsageError(f"--digest {digest!r} is neither a file nor MEMBER=SHA256", hint="for example, --digest ./meshd")
-    return Subject(pairs=parse_key_values(labels, option="--subject"), members=members, digests=tuple(files))
+    return Subject(pairs=_parse_labels(labels), members=members, digests=tuple(files))
 
 
 def parse_pinned_subject(values: Sequence[str]) -> dict[str, str]:
@@ -63,4 +63,14 @@ def parse_pinned_subject(values: Sequence[str]) -> dict[str, str]:
 
     A git ref is replaced with its commit hash, because a ref can move.
     """
-    return pin_subject(parse_key_values(values, option="--subject"), Path())
+    return pin_subject(_parse_labels(values), Path())
+
+
+def _parse_labels(values: Sequence[str]) -> dict[str, str]:
+    labels = parse_key_values(values, option="--subject")
+    if "commit" in labels and not labels["commit"].strip():
+        raise UsageError(
+            "--subject commit= has no value; expected a commit hash or a git ref",
+            hint="check that the variable after = is set, or pass --subject commit=HEAD",
+        )
+    return labels

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 from functools import partial
 from pathlib import Path
@@ -11,7 +10,6 @@ from typing import Any
 import click
 
 from meshkit_chaos.base.errors import UsageError
-from meshkit_chaos.base.git import directory_in_repository
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.ci.jobs.steps import publish_verdict
 from meshkit_chaos.ci.pipelines.check_files import check_pipeline_files
@@ -28,6 +26,12 @@ from meshkit_chaos.ci.pipelines.setup.existing_files import (
 from meshkit_chaos.ci.pipelines.setup.notes import list_setup_notes
 from meshkit_chaos.ci.pipelines.setup.project_options import PROJECT_OPTIONS, updated_project_text
 from meshkit_chaos.ci.pipelines.setup.repository import build_settings
+from meshkit_chaos.ci.pipelines.setup.subdirectory import (
+    find_nested_project,
+    find_repository_root,
+    paths_from_root,
+    remove_nested_project,
+)
 from meshkit_chaos.cli.escaping import print_ci_commands
 from meshkit_chaos.cli.group import CommandGroup
 from meshkit_chaos.cli.options import FORMAT, format_json
@@ -43,7 +47,7 @@ from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, PROJECT_FILE
     "folder",
     type=click.Path(path_type=Path),
     default=Path(),
-    help="The root of the repository.  [default: the current directory]",
+    help="The project's directory, in the repository.  [default: the current directory]",
 )
 @click.option("--force", is_flag=True, help="Overwrite existing files.")
 @click.option(
@@ -121,6 +125,21 @@ from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, PROJECT_FILE
     help="A shell command that installs meshkit-chaos from a source that you trust. Can be repeated. Without it, the jobs "
     "fail at the installation step.",
 )
+@click.option(
+    "--install-secret",
+    "install_secrets",
+    metavar="NAME",
+    multiple=True,
+    help="A CI secret that the --install commands read as $NAME, such as the token of a private index. Can be repeated.",
+)
+@click.option(
+    "--login-secret",
+    "login_secrets",
+    metavar="NAME",
+    multiple=True,
+    help="A CI secret for your steps in chaos-login, which log in to a registry or a cloud. Can be repeated.",
+)
+@click.option("--oidc/--no-oidc", help="Let your steps in chaos-login request an OIDC token.")
 @click.option(
     "--runs-on",
     "runs_on",
@@ -203,9 +222,10 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **options:
     """
     ci = PLATFORMS[platform]
     _reject_unsupported_options(ci)
-    _require_repository_root(folder)
+    folder, inside = find_repository_root(folder)
     given, earlier = _given_options(click.get_current_context(), options), _recorded_options(folder, ci, options)
-    project_text = updated_project_text(folder, ci, given, has_pipelines=has_options_header(folder, ci))
+    given, nested = paths_from_root(given, inside), find_nested_project(folder, inside, given)
+    project_text = updated_project_text(folder, ci, given, nested, has_pipelines=has_options_header(folder, ci))
     own = {name: value for name, value in (earlier | given).items() if name not in PROJECT_OPTIONS}
     own = {name: tuple(filter(None, value)) if isinstance(value, tuple) else value for name, value in own.items()}
     if kept := _format_options({name: value for name, value in own.items() if name not in given}):
@@ -213,14 +233,14 @@ def init_command(platform: str, folder: Path, force: bool, form: str, **options:
     own["command"] = f"meshkit-chaos pipelines init {platform} {_format_options(own)}".rstrip()
     settings = build_settings(ci, parse_project(folder / PROJECT_FILE, project_text.encode()), own)
     texts = render_pipeline_files(platform, settings)
-    texts = {
-        name: text for name, text in texts.items() if name not in ci.user_templates.values() or not (folder / name).exists()
-    }
+    texts = {name: text for name, text in texts.items() if name not in ci.user_files or not (folder / name).exists()}
     if format_difference(folder, {PROJECT_FILE: project_text}):
         texts[PROJECT_FILE] = project_text
     _review_changes(folder, ci, texts, force=force, on_stdout=form == "text" and not force)
     for name, text in texts.items():
         _write_file(folder / name, text)
+    if nested:
+        remove_nested_project(folder, nested)
     written = [str(folder / name) for name in texts]
     click.echo(format_json(written) if form == "json" else "\n".join(written))
     for note in list_setup_notes(platform, settings):
@@ -236,22 +256,7 @@ def regenerate_pipelines(platform: str, project: ProjectSettings) -> dict[str, s
         return {}
     options = _recorded_options(project.folder, ci, dict.fromkeys(PipelineSettings.__struct_fields__))
     texts = render_pipeline_files(platform, build_settings(ci, project, options | {"command": "pipelines init"}))
-    return {name: text for name, text in texts.items() if name not in ci.user_templates.values()}
-
-
-def _require_repository_root(folder: Path) -> None:
-    """Raise UsageError for a directory below the root of a git repository. The directory need not exist yet."""
-    absolute = folder.resolve()
-    existing = next(path for path in (absolute, *absolute.parents) if os.path.isdir(path))  # noqa: PTH112  # never raises
-    if not (prefix := directory_in_repository(existing)):
-        return
-    inside = Path(prefix) / absolute.relative_to(existing)
-    if inside.parts:
-        root = os.path.relpath(absolute.parents[len(inside.parts) - 1])
-        raise UsageError(
-            f"{inside} is a subdirectory of the git repository, but the pipelines run only from its root",
-            hint=f"pass --dir {shlex.quote(root)}, and name your files from there with --file, --tests, --env and --policy",
-        )
+    return {name: text for name, text in texts.items() if name not in ci.user_files}
 
 
 def _review_changes(folder: Path, ci: CiPlatform, texts: dict[str, str], *, force: bool, on_stdout: bool) -> None:

@@ -36,7 +36,7 @@ from meshkit_chaos.run.targets.up_and_down import (
 )
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 from meshkit_chaos.scenario.input_files import load_environment_file
-from meshkit_chaos.scenario.selection import select_scenarios, selection_filter
+from meshkit_chaos.scenario.selection import select_scenarios, selection_filter, warn_of_unknown_tags
 from meshkit_chaos.slo import Duration
 
 
@@ -86,7 +86,9 @@ def rbac_command(
         "",
     ):
         raise UsageError(f"the files name different environments, {described.path} and {other}", hint="choose one with --env")
-    chosen = select_scenarios([scenario for file, _ in loaded for scenario in file.scenarios], patterns=selection, tags=tags)
+    scenarios = [scenario for file, _ in loaded for scenario in file.scenarios]
+    chosen = select_scenarios(scenarios, patterns=selection, tags=tags)
+    warn_of_unknown_tags(scenarios, tags)
     if not chosen:
         raise UsageError("no scenario was selected", hint="`meshkit-chaos plan` lists the scenarios")
     described = with_variables(described, parse_key_values(given, option="--var"))

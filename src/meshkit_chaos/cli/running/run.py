@@ -11,6 +11,7 @@ from meshkit_chaos.cli.history.options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
     ALLOW_CORDON,
+    ALLOW_LOAD,
     ALLOW_UPGRADE,
     ALLOW_WRITES,
     BUILT,
@@ -149,6 +150,7 @@ def print_verdict(reported: ReportedResults, *, output_format: str) -> int:
 @BUILT
 @ALLOW
 @ALLOW_WRITES
+@ALLOW_LOAD
 @ALLOW_UPGRADE
 @ALLOW_CORDON
 @FORMAT
@@ -178,12 +180,12 @@ def run_command(
     built: Path | None,
     allow: bool,
     allow_writes: bool,
+    allow_load: bool,
     allow_upgrade: bool,
     allow_cordon: bool,
     form: str,
 ) -> int:
-    """Run the SELECTION of scenarios and evaluate their objectives. SELECTION is a list of ids or globs, by default all
-    scenarios.
+    """Run the SELECTION of scenarios and evaluate their objectives. SELECTION is a list of ids or globs, by default all.
 
     Exit codes: 0 every scenario passed, 1 a scenario failed, 2 a scenario was inconclusive, invalid or not run, 3 the
     environment was left dirty, 4 the command line or a file is wrong.
@@ -193,7 +195,7 @@ def run_command(
         environment=environment,
         variables=parse_key_values(given, option="--var"),
         built=built,
-        allow=Permissions(commands=allow, writes=allow_writes, upgrade=allow_upgrade, cordon=allow_cordon),
+        allow=Permissions(commands=allow, writes=allow_writes, load=allow_load, upgrade=allow_upgrade, cordon=allow_cordon),
         locking=Locking(wait=parse_duration_option(wait, option="--wait"), history=history, lease=lease_name),
     )
     chosen = Selection(patterns=selection, tags=tags, shard=Shard.parse(shard) if shard is not None else None)

@@ -14,6 +14,7 @@ from meshkit_chaos.authoring.from_compose.draft import Draft
 from meshkit_chaos.authoring.from_kubernetes import cluster_reader
 from meshkit_chaos.authoring.from_kubernetes import generator as kubernetes_generator
 from meshkit_chaos.authoring.packs import Pack, find_pack, list_packs
+from meshkit_chaos.authoring.schemas import link_schemas
 from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.cli.options import FORMAT, format_json
@@ -97,6 +98,8 @@ def init_command(
     With --from, the environment describes the containers of your Compose file or the pods of your Kubernetes workload, and
     the command reports what it guessed. The cluster is only read. The scenarios are starter scenarios, or those of the pack
     that --mesh names.
+
+    The directory .chaos-schemas gets the JSON Schemas that editors use to complete and check the files.
 
     No file is overwritten. If one already exists, the command names it and exits with code 4. An existing README or project
     file is kept, and so is a policy, unless the pack has its own.
@@ -204,9 +207,9 @@ def _create_project_files(folder: Path, files: dict[str, str], output_format: st
 
 
 def _write_project(folder: Path, files: dict[str, str]) -> list[str]:
-    """Write the files into ``folder``, and return their paths.
+    """Write the files into ``folder``, and return their paths. Their schemas for editors are written too, but not listed.
 
-    A policy and a project file are added unless ``files`` has them. If these or the README exist, they are kept.
+    A policy and a project file are added unless ``files`` has them. If these, a schema or the README exist, they are kept.
     Raises UsageError if any other file exists.
     """
     files.setdefault(POLICY, _read_bundled_file("starter", POLICY))
@@ -214,7 +217,8 @@ def _write_project(folder: Path, files: dict[str, str]) -> list[str]:
     kept = [name for name in (_README, POLICY, PROJECT_FILE) if (folder / name).exists()]
     files = {name: text for name, text in files.items() if name not in kept}
     _check_no_overwrite(folder, tuple(files))
-    _write_new_files(folder, files)
+    files, schemas = link_schemas(files)
+    _write_new_files(folder, {name: text for name, text in schemas.items() if not (folder / name).exists()} | files)
     return [str(folder / name) for name in files]
 
 

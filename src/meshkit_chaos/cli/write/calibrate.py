@@ -12,6 +12,7 @@ from meshkit_chaos.base.logs import logger, redact
 from meshkit_chaos.cli.history.options import HISTORY
 from meshkit_chaos.cli.options import (
     ALLOW,
+    ALLOW_LOAD,
     ALLOW_WRITES,
     BUILT,
     CONTEXT,
@@ -54,6 +55,7 @@ from meshkit_chaos.slo import Duration
 @BUILT
 @ALLOW
 @ALLOW_WRITES
+@ALLOW_LOAD
 @FORMAT
 def calibrate_command(
     file: Path,
@@ -67,6 +69,7 @@ def calibrate_command(
     built: Path | None,
     allow: bool,
     allow_writes: bool,
+    allow_load: bool,
     form: str,
 ) -> int:
     """Take down all cluster members to find indicators (SLIs) that do not detect the outage.
@@ -84,7 +87,7 @@ def calibrate_command(
         file=file,
         environment=environment,
         variables=variables,
-        allow=Permissions(commands=allow, writes=allow_writes),
+        allow=Permissions(commands=allow, writes=allow_writes, load=allow_load),
         built=built,
         locking=Locking(history=history),
     )

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import textwrap
 from pathlib import Path
-from typing import Any, Final, cast
 
 import click
 from msgspec import structs
 
+from meshkit_chaos.authoring.schemas import SCHEMAS
 from meshkit_chaos.base.entry_points import installed_plugins
 from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.base.escaping import one_line
@@ -17,15 +17,9 @@ from meshkit_chaos.base.logs import logger
 from meshkit_chaos.cli.group import CommandGroup
 from meshkit_chaos.cli.options import FILE, FORMAT, TAGS, format_json
 from meshkit_chaos.faults import CATALOGUE
-from meshkit_chaos.gate.output.data import decision_schema
-from meshkit_chaos.gate.reference import GateDocument, gate_schema
-from meshkit_chaos.notify.routes.schema import notify_schema
 from meshkit_chaos.plan import fault_steps
-from meshkit_chaos.report.verdict_json import verdict_schema
 from meshkit_chaos.scenario.input_files import load_checked_scenarios
-from meshkit_chaos.scenario.json_schema import DocumentKind, editor_schema
-from meshkit_chaos.scenario.project.schema import project_schema
-from meshkit_chaos.scenario.selection import select_scenarios, selection_filter
+from meshkit_chaos.scenario.selection import select_scenarios, selection_filter, warn_of_unknown_tags
 from meshkit_chaos.scenario.yaml.other_rules import Rule
 from meshkit_chaos.scenario.yaml.rules import RULES
 from meshkit_chaos.scenario.yaml.suggestions import close_names
@@ -74,6 +68,7 @@ def scenarios_command(selection: tuple[str, ...], file: Path, tags: tuple[str, .
     """
     loaded = load_checked_scenarios(file, selection_filter(selection, tags))
     chosen = select_scenarios(loaded.scenarios, patterns=selection, tags=tags)
+    warn_of_unknown_tags(loaded.scenarios, tags)
     faults = {scenario.id: list(dict.fromkeys(step.fault for step in fault_steps(scenario.steps))) for scenario in chosen}
     if form == "json":
         data = [
@@ -144,30 +139,13 @@ def _format_rule(rule: Rule) -> str:
     )
 
 
-_FILE_TYPES: Final = ("scenarios", "environment", "tests", "gate", "overrides", "notify", "project", "verdict", "decision")
-
-
 @click.command("schema", epilog="Example: meshkit-chaos schema scenarios > chaos-scenarios.schema.json")
-@click.argument("document", metavar="[DOCUMENT]", type=click.Choice(_FILE_TYPES), default="scenarios")
+@click.argument("document", metavar="[DOCUMENT]", type=click.Choice(tuple(SCHEMAS)), default="scenarios")
 def schema_command(document: str) -> int:
     """Print the JSON Schema (draft-07) of a file type, for validation and completion in editors.
 
-    DOCUMENT is scenarios (the default), environment, tests, gate, overrides, notify, project, verdict or decision.
+    DOCUMENT is scenarios (the default), environment, tests, gate, overrides, notify, project, verdict or decision. The
+    schemas include the faults, environment kinds and channels of installed plug-ins.
     """
-    click.echo(format_json(_build_schema(document)))
+    click.echo(format_json(SCHEMAS[document]()))
     return 0
-
-
-def _build_schema(file_type: str) -> dict[str, Any]:
-    """Return the JSON Schema of a file type, such as "scenarios" or "verdict"."""
-    if file_type == "verdict":
-        return verdict_schema()
-    if file_type == "decision":
-        return decision_schema()
-    if file_type in ("gate", "overrides"):
-        return gate_schema(cast("GateDocument", file_type))
-    if file_type == "project":
-        return project_schema()
-    if file_type == "notify":
-        return notify_schema()
-    return editor_schema(cast("DocumentKind", file_type))

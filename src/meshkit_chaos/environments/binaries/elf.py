@@ -153,7 +153,7 @@ def _read_sections(
     table = read_exactly(
         source, rows[names_index][4], min(rows[names_index][5], MAX_TABLE_BYTES), label="the names of the sections"
     )
-    for row in rows:
+    for row in rows[1:]:  # the first header is reserved, and patchelf can leave garbage in it
         name, kind, _, _, offset, file_size = row[:6]
         if kind not in (0, _NOBITS) and offset + file_size > source.size:
             raise Malformed(

@@ -224,7 +224,8 @@ def _open_temporary_file() -> IO[bytes]:
     """Open an anonymous temporary file. Raises OSError if the disk has too little space for a command's output."""
     file = tempfile.TemporaryFile()  # noqa: SIM115  # the caller closes it
     try:
-        os.posix_fallocate(file.fileno(), 0, _OUTPUT_RESERVE_BYTES)
+        if hasattr(os, "posix_fallocate"):  # macOS lacks it
+            os.posix_fallocate(file.fileno(), 0, _OUTPUT_RESERVE_BYTES)
         file.truncate(0)
     except OSError:
         file.close()

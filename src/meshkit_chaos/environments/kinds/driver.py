@@ -14,6 +14,7 @@ from typing import Any, Protocol, cast
 from meshkit_chaos.base.clock import Clock
 from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem, PluginError, UsageError
 from meshkit_chaos.environments.commands.allowlist import Allowlist
+from meshkit_chaos.environments.needs import Need, describe_unmet
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.environments.state import EnvironmentState
@@ -66,6 +67,7 @@ class EnvironmentRequest:
 
     ``folder`` receives its state. ``variables`` holds the ``--var`` overrides. ``may_run`` holds the commands that the user
     allowed. ``plan`` is the single run that the environment is created for, or None for a persistent environment.
+    ``actions`` names further actions (levers) that the environment must be prepared for.
     """
 
     description: EnvironmentDescription
@@ -75,6 +77,7 @@ class EnvironmentRequest:
     variables: Mapping[str, str]
     may_run: Allowlist
     plan: Plan | None = None
+    actions: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -196,19 +199,17 @@ class Driver:
         """Copy the members' logs to ``into`` before teardown, with secrets redacted, and return the journal events."""
         return []
 
-    def require_deployable(self, description: EnvironmentDescription) -> None:
-        """Raise CannotRun if the environment cannot be deployed from this machine. Called once, before the first run."""
+    def list_deployment_needs(self, description: EnvironmentDescription) -> Iterable[Need]:
+        """Return what deploying the environment needs from any machine. Nothing is contacted."""
+        return ()
 
-    def find_deployment_problems(self, description: EnvironmentDescription) -> Iterable[str]:
-        """Return the reasons why this machine cannot deploy the environment, for the ``plan`` command to report.
-
-        This may be a subset of what ``require_deployable`` checks.
-        """
+    def list_scenario_needs(self, description: EnvironmentDescription, scenario: Scenario) -> Iterable[Need]:
+        """Return what the scenario's faults need from any machine. Nothing is contacted."""
         return ()
 
     def find_unsupported_faults(self, plan: Plan) -> Iterable[str]:
-        """Return a message for each fault of a plan that the environment file allows but that is impossible here."""
-        return ()
+        """Return a message for each part of a plan that the environment file allows but that is impossible here."""
+        return describe_unmet(self.list_scenario_needs(plan.environment, plan.scenario))
 
     def find_plan_warnings(self, plans: Sequence[Plan]) -> Iterable[str]:
         """Return warnings about anything on this machine that lets the planned runs start but may keep them from passing.
@@ -286,9 +287,16 @@ def load_driver(description: EnvironmentDescription) -> Driver:
     return cast(Driver, import_module(f"{packages_of_kind(description.kind).acting}.driver").DRIVER)
 
 
-def require_supported_faults(plan: Plan) -> None:
-    """Raise CannotRun, with every reason, if the plan has faults that its environment cannot inject here."""
-    if reasons := "; ".join(dict.fromkeys(load_driver(plan.environment).find_unsupported_faults(plan))):
+def find_obstacles(plan: Plan, *, deploys: bool) -> tuple[str, ...]:
+    """Return every reason why the plan cannot run from this machine. ``deploys`` is false for an environment that is up."""
+    driver = load_driver(plan.environment)
+    needs = driver.list_deployment_needs(plan.environment) if deploys else ()
+    return tuple(dict.fromkeys((*describe_unmet(needs), *driver.find_unsupported_faults(plan))))
+
+
+def require_supported_faults(plan: Plan, *, deploys: bool = False) -> None:
+    """Raise CannotRun with the reasons of ``find_obstacles``, if there are any."""
+    if reasons := "; ".join(find_obstacles(plan, deploys=deploys)):
         raise CannotRun(reasons)
 
 

@@ -17,9 +17,10 @@ _MAX_LOG_BYTES: Final = 5 * 1024 * 1024
 def collect_logs(state: EnvironmentState, into: Path, *, redactor: Redactor) -> list[LogCollected | ProblemNoted]:
     """Copy the end of every member's logs to ``into/<member>/``, with secrets redacted.
 
-    A log that cannot be copied is reported as an event instead of an exception.
+    A log that cannot be copied, or that no member has, is reported as an event instead of an exception.
     """
     events: list[LogCollected | ProblemNoted] = []
+    missing = dict.fromkeys(state.description.logs)
     for spec in state.members:
         log = Path(spec.log)
         for folder, relative in ((log.parent, log.name), *((Path(spec.folder), name) for name in state.description.logs)):
@@ -29,7 +30,9 @@ def collect_logs(state: EnvironmentState, into: Path, *, redactor: Redactor) -> 
                 continue
             except OSError as error:
                 events.append(ProblemNoted(where=f"log {relative} of {spec.name}", message=str(error.strerror or error)))
-    return events
+            missing.pop(relative, None)
+    message = "no member has this file, so it was not collected; `logs` takes exact paths, without wildcards"
+    return [*events, *(ProblemNoted(where=f"log {relative}", message=message) for relative in missing)]
 
 
 def _collect_log(spec: MemberSpec, folder: Path, relative: str, into: Path, redactor: Redactor) -> LogCollected | ProblemNoted:

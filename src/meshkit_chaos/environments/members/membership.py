@@ -67,6 +67,8 @@ async def drain(member: str, settings: DrainSettings | None, check_member: RunCh
 
 _LIST_TIMEOUT_S: Final = 0.5
 _CHANGE_TIMEOUT_S: Final = 3.0
+"""The limits of one request. They grow in proportion if ``membership.within`` exceeds its default."""
+_USUAL_WITHIN_S: Final = 30
 _RETRY_INTERVAL_S: Final = 0.1
 _MAX_QUOTED_LENGTH: Final = 200
 MemberIds = Mapping[str, str]
@@ -93,6 +95,7 @@ class MembershipClient:
         client: httpx2.AsyncClient,
     ) -> None:
         self._settings = description
+        self._patience = max(1, description.within.seconds / _USUAL_WITHIN_S)
         self._values = values
         self._up = up
         self._secrets = secrets
@@ -199,7 +202,9 @@ class MembershipClient:
         last_error = "no member is up"
         for peer in self._up():
             try:
-                await self._send(call, peer, {**self._values[member], "member.id": member_id}, within=_CHANGE_TIMEOUT_S)
+                await self._send(
+                    call, peer, {**self._values[member], "member.id": member_id}, within=_CHANGE_TIMEOUT_S * self._patience
+                )
             except _RequestFailed as error:
                 last_error = f"{peer}: {error}"
             else:
@@ -209,7 +214,7 @@ class MembershipClient:
     async def _fetch_list_from(self, peer: str) -> MemberIds:
         """Query one member for the member list. Raises _RequestFailed."""
         settings = self._settings.list
-        response = await self._send(settings.call, peer, self._values[peer], within=_LIST_TIMEOUT_S)
+        response = await self._send(settings.call, peer, self._values[peer], within=_LIST_TIMEOUT_S * self._patience)
         entries = value_at(response, settings.entries)
         if not isinstance(entries, list):
             raise _RequestFailed(f"the response has no list {settings.entries}")

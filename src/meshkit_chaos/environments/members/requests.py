@@ -16,6 +16,7 @@ def network_checks(description: EnvironmentDescription, scenarios: Iterable[Scen
         checks += [indicator.probe.check for indicator in scenario.indicators if indicator.probe]
         checks += [one.check for one in scenario.prerequisites if isinstance(one, CheckPrerequisite)]
         checks += [request.check for workload in scenario.workloads for request in workload.requests.values()]
+        checks += [workload.load.destination for workload in scenario.workloads if workload.load]
     return [check for check in checks if isinstance(check, HttpCheck | TcpCheck)]
 
 

@@ -124,7 +124,9 @@ def tls_context(files: TlsFiles | None, folder: Path, *, of: str) -> ssl.SSLCont
             context.load_cert_chain(folder / files.certificate, folder / files.key)
     except (OSError, ssl.SSLError) as error:
         reason = (error.strerror if isinstance(error, OSError) else "") or str(error)
-        raise CannotRun(f"the certificates of {of} cannot be used: {reason}", hint="they must be in PEM format") from error
+        names = ", ".join(str(folder / name) for name in (files.ca, files.certificate, files.key) if name) if files else ""
+        hint = f"check that these files exist, and are in PEM format: {names or ', '.join(sorted(_TRUST_VARIABLES))}"
+        raise CannotRun(f"the certificates of {of} cannot be used: {reason}", hint=hint) from error
     if files.insecure:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

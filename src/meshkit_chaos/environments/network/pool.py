@@ -134,7 +134,7 @@ async def _as_http_errors(
 
 RELAYED_LIMITS: Final = httpx2.Limits(max_connections=1000, max_keepalive_connections=20, keepalive_expiry=0.9)
 """A request on a connection whose close is still on its way would time out, and servers' idle timeouts start at one second."""
-_LAG_S: Final = 1.0
+LATE_CLOSE_S: Final = 1.0
 _operation: ContextVar[OperationTimer | None] = ContextVar("operation", default=None)
 
 
@@ -171,7 +171,7 @@ def allow_for_late_close(response: httpx2.Response) -> None:
     has_length = "content-length" in response.headers or "transfer-encoding" in response.headers
     timer = current_stopwatch() or _operation.get()
     if timer is not None and not has_length and isinstance(response.stream, httpx2.AsyncByteStream):
-        timer.expect_late_close(_LAG_S)
+        timer.expect_late_close(LATE_CLOSE_S)
         response.stream = _CloseDelimitedBody(response.stream, timer)
 
 
@@ -185,7 +185,7 @@ class _CloseDelimitedBody(httpx2.AsyncByteStream):
         async for chunk in self._stream:
             last_data = now()
             yield chunk
-        self._timer.discount_late_close(_LAG_S, min(now() - last_data, _LAG_S))
+        self._timer.discount_late_close(LATE_CLOSE_S, min(now() - last_data, LATE_CLOSE_S))
 
     async def aclose(self) -> None:
         await self._stream.aclose()

@@ -41,7 +41,7 @@ class MachineCapacity:
 
 def detect_capacity(*, proc: Path = Path("/proc"), cgroups: Path = Path("/sys/fs/cgroup")) -> MachineCapacity:
     """Return the CPUs and free memory of this machine or container. Limits that cannot be read are ignored."""
-    cpus = float(len(os.sched_getaffinity(0)))
+    cpus = float(len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1)
     for read in (_read_cgroup_v2_quota, _read_cgroup_v1_quota):
         with suppress(OSError, ValueError, ZeroDivisionError):
             cpus = min(cpus, read(cgroups))

@@ -12,6 +12,7 @@ from meshkit_chaos.environments.commands.allowlist import Allowlist
 from meshkit_chaos.environments.commands.subprocess import Ledger
 from meshkit_chaos.environments.network.vantage_point import NetworkLocation
 from meshkit_chaos.environments.secrets.resolution import Secrets
+from meshkit_chaos.scenario.environment.settings import TlsFiles
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -21,6 +22,9 @@ class ClientAccess:
     ``values`` has each member's template values, and ``location`` returns where connections to a member start. A client program
     runs in ``folder`` with the variables ``env``, and is recorded in ``ledger`` so that crash recovery can end it. If that
     program cannot use the addresses in ``values``, ``locate`` returns a member's values with its current address.
+
+    A request load opens its own connections. ``tls`` has its certificates, and the folder of their relative paths.
+    ``watch_relay`` registers any relay on the way to a host and port, and returns whether that relay passes on a close late.
     """
 
     values: Mapping[str, Mapping[str, str]]
@@ -31,4 +35,6 @@ class ClientAccess:
     folder: Path
     env: Mapping[str, str]
     ledger: Ledger
+    tls: tuple[TlsFiles | None, Path]
+    watch_relay: Callable[[str, int], bool] = lambda _host, _port: False
     locate: Callable[[str], Awaitable[Mapping[str, str]]] | None = None

@@ -14,6 +14,7 @@ import httpx2
 from msgspec import structs
 
 from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.commands.helper_timeouts import helper_timeout
 from meshkit_chaos.environments.commands.subprocess import describe_last_output, start_interactive
 from meshkit_chaos.environments.members.checks import check_json_body
 from meshkit_chaos.environments.network.http_clients import SEND_ONCE_REQUEST
@@ -21,6 +22,7 @@ from meshkit_chaos.environments.network.isolated.client import Streams
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.templates import map_check_strings, render
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
+from meshkit_chaos.environments.workload_clients.load_client import LoadClient
 from meshkit_chaos.slo import HttpCheck, TcpCheck
 from meshkit_chaos.slo.consistency.registry import MODELS
 from meshkit_chaos.slo.consistency.response_values import compile_pattern, extract_value, normalise_value
@@ -84,7 +86,7 @@ class RequestClient:
         if template.value is None or (request.f == "dequeue" and not response):  # such as HTTP 204 from an empty queue
             return Reply("ok")
         source = structs.replace(template.value, pattern=template.value.pattern.replace("${key}", request.key))
-        many = MODELS[self._workload.model].reads.get(request.f) == "list"
+        many = MODELS[self._workload.consistency_model].reads.get(request.f) == "list"
         try:
             return Reply("ok", extract_value(source, response, many=many))
         except (ValueError, RecursionError) as error:
@@ -114,10 +116,13 @@ class RequestClient:
             while (end := response.find(terminator, searched)) < 0:
                 searched = max(0, len(response) - len(terminator))
                 if not (chunk := await reader.read(_CHUNK_BYTES)):
-                    raise ConnectionResetError("the member closed the connection")
+                    raise ConnectionResetError("the member closed the connection" + _quote_incomplete(response))
                 _append_limited(response, chunk)
             if end + len(terminator) == len(response):
                 self._connections[check.address] = streams
+        except asyncio.CancelledError as timeout:
+            timeout.add_note(_quote_incomplete(response))
+            raise
         finally:
             if check.address not in self._connections:
                 writer.close()
@@ -147,6 +152,12 @@ async def _is_idle(streams: Streams) -> bool:
     except OSError:
         pass
     return False
+
+
+def _quote_incomplete(response: bytearray) -> str:
+    """Return a clause that quotes a TCP response which did not end, or an empty string. It is often the member's error."""
+    text = response[:_QUOTED_RESPONSE_BYTES].decode(errors="replace").strip()
+    return text and f"; it sent this without the `until` text: {text}"
 
 
 def _append_limited(response: bytearray, chunk: bytes) -> None:
@@ -210,7 +221,7 @@ class ProgramClient:
             )
         )
         try:
-            async with asyncio.timeout(_START_TIMEOUT_S):
+            async with helper_timeout(self._running[0].pid, _START_TIMEOUT_S):
                 await self._exchange({"f": "start", "members": list(self._members.values())})
         except (TimeoutError, _BrokenProgram) as error:
             self._problem = str(error) or f"the program did not answer `start` within {_START_TIMEOUT_S:g} s"
@@ -237,7 +248,7 @@ class ProgramClient:
 
     def _find_misnamed_value(self, request: Request, answer: Mapping[str, Any]) -> str:
         """Return the key of a reply that was probably meant to be ``value``, or "". A missing value would count as null."""
-        if "value" in answer or request.f not in MODELS[self._workload.model].reads:
+        if "value" in answer or request.f not in MODELS[self._workload.consistency_model].reads:
             return ""
         return next((key for key in answer if get_close_matches(key.lower(), _VALUE_SYNONYMS, cutoff=0.7)), "")
 
@@ -291,4 +302,6 @@ def _describe_member(name: str, values: Mapping[str, str]) -> dict[str, Any]:
 
 def open_client(workload: Workload, access: ClientAccess) -> WorkloadClient:
     """Return a client that runs the workload's program if it has one, and otherwise sends its request templates."""
+    if workload.load:
+        return LoadClient(workload.load, access)
     return ProgramClient(workload, access) if workload.command else RequestClient(workload, access)

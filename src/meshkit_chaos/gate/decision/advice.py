@@ -11,6 +11,7 @@ from typing import Final
 
 from msgspec import structs
 
+from meshkit_chaos.environments.binaries.version_overrides import settings_of
 from meshkit_chaos.environments.commands.allowlist import environment_commands, scenario_commands
 from meshkit_chaos.environments.tested_files.checkout import is_outside
 from meshkit_chaos.gate.decision.cases import Case, Outcome, Rerun
@@ -28,6 +29,7 @@ from meshkit_chaos.gate.subject import Subject
 from meshkit_chaos.history.model import PastScenario, RunContext
 from meshkit_chaos.history.timeline import commit_hash_of, short_branch
 from meshkit_chaos.history.views.rerun_command import allowing_commands, format_run_command, subject_options
+from meshkit_chaos.plan.upgrades import has_upgrade
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
 from meshkit_chaos.slo import Duration
@@ -117,8 +119,19 @@ def _choose_environment(case: Case, rerun: Rerun) -> str:
     """Return the suggested command's ``--env``, or "" for the environment that the scenario file names."""
     place, defined, template = rerun.slot.place, rerun.slot.defined, _find_template(case, rerun)
     path = place.path or (_reuse_environment(case, template) if template else "")
+    if path and not place.path and _lacks_last_release(case, rerun, path):
+        path = ""
     is_unknown = (place.cluster and not template) or (defined and defined.commit and not defined.environment)
     return _PLACEHOLDER if is_unknown and not path else "" if defined and path == defined.environment else path
+
+
+def _lacks_last_release(case: Case, rerun: Rerun, path: str) -> bool:
+    """Return whether a scenario must upgrade from the last release, which the environment ``path`` does not do."""
+    git, defined = case.sources.git, rerun.slot.defined
+    if git is None or defined is None or not defined.commit or not has_upgrade(defined.scenario):
+        return False
+    own, other = (git.load_environment(defined.commit, name) for name in (defined.environment, path))
+    return bool(own and other and settings_of(own, "old").release and not settings_of(other, "old").release)
 
 
 def _reuse_environment(case: Case, template: PastScenario) -> str:

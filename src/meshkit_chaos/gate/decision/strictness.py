@@ -26,7 +26,7 @@ from meshkit_chaos.scenario.environment.model import (
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.slo import Band, Duration, Indicator, Objective
 from meshkit_chaos.slo.probe import ActiveCheck, Probe
-from meshkit_chaos.slo.workload import Workload
+from meshkit_chaos.slo.workload import RequestLoad, Workload
 
 T = TypeVar("T", m.Scenario, EnvironmentDescription)
 
@@ -132,6 +132,11 @@ def _find_diluted_objectives(required: m.Scenario, actual: m.Scenario) -> Iterat
         sum(step.hold.ns for step in fault_steps(one.steps) if step.hold is not None) for one in (required, actual)
     )
     shares = [one.id for one in actual.objectives if one.type.measures == "share" and one.allowed.value]
+    loads = [one for one in actual.objectives if (one.failed_share and one.failed_share.value) or (one.percentile or 100) < 100]
+    shares += [one.id for one in loads]
+    baselines = [format_duration(one.steady_state.lasting.ns) for one in (required, actual)]
+    if actual.steady_state.lasting > required.steady_state.lasting:
+        yield from (f"{one.id}: includes a baseline of {' → '.join(baselines)}" for one in loads if one.during is None)
     if shares and after > before:
         yield f"{', '.join(shares)}: measured over {format_duration(before)} of faults → over {format_duration(after)}"
 
@@ -189,6 +194,10 @@ def _if_increased(old: Any, new: Any) -> str:
     if new is None:
         return "" if old is None else _any_change(old, new)
     return _any_change(old, new) if old is not None and new > old else ""
+
+
+def _if_optional_limit_raised(old: Any, new: Any) -> str:
+    return _if_increased(*(None if limit is UNSET else limit for limit in (old, new)))
 
 
 def _if_decreased(old: Any, new: Any) -> str:
@@ -381,7 +390,9 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "requests": _if_entries_changed,
         "clients": _if_decreased,
         "every": _if_increased,
+        "load": _compare_nested,
     },
+    RequestLoad: {"check": _any_change, "rate": _if_decreased},
     m.SteadyState: {"indicators": _if_items_removed, "lasting": _if_decreased, "within": _if_increased},
     Indicator: {
         "name": _ignore_change,
@@ -393,6 +404,8 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "description": _ignore_change,
         "missing": _if_changed_to("skip"),
         "alert": _any_change,
+        "pending_for": lambda old, new: _if_increased(old or Duration(0), new or Duration(0)),
+        "keep_firing_for": lambda old, new: _if_decreased(old or Duration(0), new or Duration(0)),
     },
     Objective: {
         "id": _ignore_change,
@@ -408,6 +421,8 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "allowed": _if_increased,
         "tolerate": _any_change,
         "informational": lambda old, new: _any_change(old, new) if new else "",
+        **dict.fromkeys(("failed_count", "failed_share", "latency", "factor"), _if_optional_limit_raised),
+        "percentile": lambda old, new: _if_decreased(old or None, new or None),
     },
     m.GuardRail: {"indicator": _ignore_change, "bad_for": _if_increased},
     m.Rollback: {"within": _if_increased, "verify": _if_items_removed, "lasting": _ignore_change},
@@ -458,6 +473,7 @@ STRICTNESS_RULES: Final[dict[type, dict[str, StrictnessRule]]] = {
         "dependencies": _compare_items_by("name"),
         "membership": _any_change,
         "drain": _any_change,
+        "proxies": lambda old, new: _if_entries_changed(old or {}, new or {}),
         "accepted_risks": _if_blind_spots_added,
         # A named old version changes with every release, but the rule that finds the last release must stay.
         "upgrade": lambda old, new: (

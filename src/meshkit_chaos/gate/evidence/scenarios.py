@@ -10,7 +10,7 @@ import re
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from pathlib import Path, PurePath
 from typing import Final
 
@@ -44,6 +44,8 @@ _SCENARIO_KEYS: Final = (
     re.compile(rb"^(indicators|environment)\s*:", re.MULTILINE),
 )
 """A file that lacks at most one of these keys was meant as a scenario file, even if it does not load."""
+_JSON_SCHEMA: Final = re.compile(rb'[^{]{0,8}\{\s*"\$schema"\s*:\s*"https?://json-schema\.org/')
+"""The start of a JSON Schema, which names the keys of scenario files without being one."""
 _WAS_PATTERN: Final = "(^|[^[:alnum:]_])was[\"']?[[:space:]]*:"
 _MAX_RENAMES: Final = 20
 """The number of commits that are searched for earlier ids: the newest that added or removed a ``was``."""
@@ -131,7 +133,9 @@ class GitScenarios:
         if environment is None or not environment.network:
             return defined.scenario
         data = self.checkout.read(defined.commit, defined.file) or b""
-        file = load_scenarios(data, path=defined.file, environment=environment).value
+        file = load_scenarios(
+            data, path=defined.file, environment=environment, read_file=partial(self.checkout.read, defined.commit)
+        ).value
         return next((one for one in (file.scenarios if file else ()) if one.id == defined.scenario.id), defined.scenario)
 
     def list_scripts(self, defined: DefinedScenario, environment: EnvironmentDescription) -> FileList:
@@ -220,7 +224,9 @@ class GitScenarios:
         names = (name for name in sorted(worded | usual | (every - text)) if not self._is_in_other_project(name))
         files = {name: self.checkout.read(commit, name) or b"" for name in names}
         return {
-            name: load_scenarios(data, path=name).value for name, data in files.items() if is_meant_as_scenario_file(name, data)
+            name: load_scenarios(data, path=name, read_file=partial(self.checkout.read, commit)).value
+            for name, data in files.items()
+            if is_meant_as_scenario_file(name, data)
         }
 
     def _grep(self, commit: str, options: Sequence[str]) -> set[str]:
@@ -241,4 +247,6 @@ def _matches_any(name: str, patterns: Iterable[str]) -> bool:
 
 def is_meant_as_scenario_file(name: str, data: bytes) -> bool:
     """Return whether the gate reads a file as a scenario file, and stays closed if that file does not load."""
-    return PurePath(name).name == SCENARIOS or sum(not key.search(data.replace(b"\0", b"")) for key in _SCENARIO_KEYS) <= 1
+    text = data.replace(b"\0", b"")
+    has_keys = sum(not key.search(text) for key in _SCENARIO_KEYS) <= 1
+    return PurePath(name).name == SCENARIOS or (has_keys and not _JSON_SCHEMA.match(text))

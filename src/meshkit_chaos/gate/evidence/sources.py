@@ -38,6 +38,7 @@ MAX_DIGEST_RESULTS: Final = 30
 MAX_OLD_FAILURES: Final = 10
 """The number of failures before ``LOOKBACK``, per scenario and cluster, that are searched too."""
 _FULL_HASH_LENGTH: Final = 40
+_KEPT_ANSWERS: Final = 256
 _RECENT_COMMITS: Final = 30
 """How many of the newest tested commits show whether builds come from this repository."""
 
@@ -63,6 +64,7 @@ class Sources:
     ) -> None:
         self.reader, self.policy, self.now, self.records = reader, policy, now, records
         self.checkout, self.policy_ref = checkout, policy_ref
+        self._loaded: dict[str, tuple[PastScenario, ...]] = {}
         self.directory = directory_in_repository(Path()) if checkout else ""
         self.is_ancestor = build_ancestry_check(checkout.root) if checkout else lambda _commit, _other: False
         self._since = now - max(LOOKBACK.ns, 0, *(one.fresh.ns for one in policy.requirements))
@@ -136,8 +138,12 @@ class Sources:
         return scenario, *(name for name in self.other_ids.get(scenario, ()) if not self.required.variants(name))
 
     def load(self, query: ResultQuery) -> tuple[PastScenario, ...]:
-        """Query the project's results."""
-        return self._of_project(self._from_root(self.reader.results(query)))
+        """Query the project's results. Recent answers are kept, because a decision, its bounds and its advice share them."""
+        if (key := repr(query)) not in self._loaded:
+            if len(self._loaded) >= _KEPT_ANSWERS:
+                self._loaded.clear()
+            self._loaded[key] = self._of_project(self._from_root(self.reader.results(query)))
+        return self._loaded[key]
 
     def load_failures(self, scenarios: Sequence[str]) -> tuple[PastScenario, ...]:
         """Load the failures of any build that may have the same system, newest first. Pruning removes none of them."""

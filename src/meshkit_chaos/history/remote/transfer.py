@@ -202,6 +202,7 @@ def pull(
     commits = partial.commit_keys(records) if partial else frozenset()
     # An invocation's other copies can have other outcomes, and a copy without a record can be of any build.
     selected = {one.invocation for one in (partial.select_records(records) if partial else records)}
+    selected.update(history.bundles())  # the remote may have a later copy, however old the invocation is
     recorded = {one.bundle for one in records if one.invocation in selected}
     write_pull_status(history.store, PullStatus(is_partial=is_partial, failure=f"the pull from {remote.where} did not finish"))
     deliveries = select_deliveries(theirs.names, since=partial.since if partial else 0)

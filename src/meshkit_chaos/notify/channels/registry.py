@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final
 from pydantic import BeforeValidator, create_model, model_validator
 from pydantic_core import PydanticCustomError
 
-from meshkit_chaos.base.entry_points import is_installed, load_plugin
+from meshkit_chaos.base.entry_points import is_installed, load_all_plugins, load_plugin
 from meshkit_chaos.base.errors import PluginError
 from meshkit_chaos.notify.channels.alertmanager.settings import AlertmanagerText
 from meshkit_chaos.notify.channels.github.settings import GitHubText
@@ -23,6 +23,7 @@ from meshkit_chaos.notify.channels.slack.settings import SlackText
 from meshkit_chaos.notify.channels.slack_webhook.settings import SlackWebhookText
 from meshkit_chaos.notify.channels.teams.settings import TeamsText
 from meshkit_chaos.notify.channels.webhook.settings import WebhookText
+from meshkit_chaos.scenario.json_schema import model_schema
 from meshkit_chaos.scenario.schema.metrics import require_exactly_one
 from meshkit_chaos.scenario.yaml.field_types import Identifier, optional_key, required_key
 from meshkit_chaos.scenario.yaml.problems import Location
@@ -87,17 +88,28 @@ class ChannelText(StrictModel):
         return next(name for name in self.kinds() if getattr(self, name) is not None)
 
 
+_RESERVED_NAMES: Final = frozenset({*ChannelText.model_fields, *dir(ChannelText)})
+
+
+def plugin_channel_schemas() -> dict[str, dict[str, Any]]:
+    """Return the JSON Schema of the keys of each working plug-in channel, by name."""
+
+    def schema(name: str) -> dict[str, Any]:
+        return model_schema(load_plugin("channels", name, _check_plugin_model), title=name)
+
+    return load_all_plugins("channels", schema, built_in=_RESERVED_NAMES)
+
+
 def channel_grammar(channels: object, *, at: Location) -> type[ChannelText] | None:
     """Return the model that validates a notification channel in the routes file, including plug-in channel kinds.
 
     A key is added for each installed plug-in that the unvalidated ``channels`` list uses. Returns None, after reporting the
     error at the file position ``at``, if a plug-in cannot be loaded.
     """
-    reserved = {*ChannelText.model_fields, *dir(ChannelText)}
     plugins: dict[str, Any] = {}
     for number, channel in enumerate(channels if isinstance(channels, list) else ()):
         for name in channel if isinstance(channel, dict) else ():
-            if isinstance(name, str) and name not in reserved and is_installed("channels", name):
+            if isinstance(name, str) and name not in _RESERVED_NAMES and is_installed("channels", name):
                 try:
                     plugins[name] = Annotated[load_plugin("channels", name, _check_plugin_model), _NOT_A_STRING] | None
                 except PluginError as error:

@@ -455,12 +455,13 @@ def _decide_recovery(context: ChannelContext, thread: Thread) -> Iterator[Notify
         reported_at=thread.now[0].action.at,
         flapping=flapping,
     )
+    progress = format_passes(streak) if streak > needed else f"{streak} of the {format_passes(needed)} needed"
     yield _build_action(
         context,
         thread=thread.key,
         occasion=occasion,
         message=build_recovered_message(details) if resolved else build_passing_so_far_message(details, needed=needed),
-        reason=f"{format_cause_name(thread.causes[0], causes)}: {streak} of the {format_passes(needed)} needed; {why}",
+        reason=f"{format_cause_name(thread.causes[0], causes)}: {progress}; {why}",
         causes=thread.causes,
         episode=thread.episode,
         turn=thread.turn,

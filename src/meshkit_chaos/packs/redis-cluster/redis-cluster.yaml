@@ -9,6 +9,7 @@ class: redis-cluster-6-loopback
 vars:
   redis: redis-server                 # override with --var redis=/path/to/redis-server
   full_coverage: "yes"                # cluster-require-full-coverage (Redis default: yes)
+  protected_mode: "yes"               # must be "no" with `network: isolated`
 
 members: {count: 6, name: "redis-${index}"}
 ports: [client, bus]
@@ -20,6 +21,7 @@ files:
     bind ${member.host}
     port ${member.port.client}
     dir ${member.dir}
+    protected-mode ${var.protected_mode}
     appendonly yes
     save ""
     repl-diskless-sync-delay 0

@@ -11,6 +11,8 @@ from msgspec import Struct
 from meshkit_chaos.base.escaping import one_line
 from meshkit_chaos.report.charts.axes import TimeAxis
 from meshkit_chaos.report.charts.indicator import PlotMark, draw_indicator
+from meshkit_chaos.report.charts.proxies import proxy_plots
+from meshkit_chaos.report.charts.request_load import load_plots
 from meshkit_chaos.report.charts.timeline import draw_timeline
 from meshkit_chaos.report.data import Plot, RunReport
 from meshkit_chaos.report.events import describe_targets
@@ -196,7 +198,8 @@ def draw_run_charts(run: RunReport, *, axis: TimeAxis) -> RunCharts:
             witness=[one for finding in run.verdict.findings if finding.history for one in finding.history.witness],
         ),
         plots=tuple(
-            _build_plot_view(plot, run=run, axis=axis, windows=active) for plot in (*run.plots, *machine_plots(record))
+            _build_plot_view(plot, run=run, axis=axis, windows=active)
+            for plot in (*load_plots(record), *proxy_plots(record), *run.plots, *machine_plots(record))
         ),
         phases=tuple((span.phase, format_span(span.end - span.start)) for span in spans),
         parts=find_zoom_ranges(windows, _build_marks(run), axis=axis),

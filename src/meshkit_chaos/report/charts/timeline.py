@@ -130,7 +130,9 @@ def _draw_operation(operation: WitnessOperation, *, axis: TimeAxis, y: float) ->
     text = describe_operation(operation, axis.zero)
     place, anchor = (x, "start") if x < 50 else (end, "end")
     return [
-        svg.rect(x, end - x, y=y + 19, height=12, class_="mark fail block", title=text),
+        svg.rect(
+            x, end - x, y=y + 19, height=12, class_="mark fail block" if operation.wrong else "mark context block", title=text
+        ),
         svg.text(text, x=place, y=y + 13, anchor=anchor, class_="fault-label"),
     ]
 

@@ -177,8 +177,13 @@ def _build_objective_row(name: str, *, repetition: Repetition, findings: list[Fi
 
 
 def _summarise_untimed_finding(finding: Finding) -> str:
-    """Return the table cell of a finding without a recovery time: its anomalies, its tolerated outage or its bad share."""
+    """Return the table cell of a finding without a recovery time: its requests, anomalies, tolerated outage or bad share."""
     history, share = finding.history, finding.share
+    if isinstance(finding.growth, float):
+        return f"{finding.growth:,.2f} times the baseline"
+    if requests := finding.requests:
+        latency = "" if requests.latency is None else f"{format_span(requests.latency)}; "
+        return f"{latency}{requests.failed:,} of {requests.sent:,} failed"
     if history and history.anomalies:
         return ", ".join(f"{kind.replace('-', ' ')}: {count:,}" for kind, count in history.anomalies.items())
     if history and finding.verdict == "pass":
@@ -206,7 +211,7 @@ def build_run_views(report: InvocationReport) -> tuple[RunView, ...]:
     return tuple(
         _build_run_view(
             records.get(run.run) or RunReport(verdict=run, record=Record(entries=())),
-            command=format_repro_command(report.file, run, report.env_option),
+            command=format_repro_command(report.file, run, report.target_options),
             repeated=run_counts[run.scenario] > 1,
             expanded=run.verdict != "pass" or index < _EXPANDED_RUNS,
         )

@@ -133,7 +133,10 @@ def _mark_noticed(reaction: Reaction, changed: _Points, *, since: int) -> Reacti
 def _mark_no_data(record: Record, indicator: Indicator, reaction: Reaction, last: IndicatorPoint) -> Reaction:
     """Return the calibration result of an indicator that had no data even before the outage, with the reason and a hint."""
     detail = f"unknown while every member was up: {last.reason}"
-    return replace(reaction, result="no-data", detail=detail, hint=_describe_unmatched_selector(record, indicator))
+    hint = _describe_unmatched_selector(record, indicator)
+    if hint and indicator.alert and indicator.missing != "skip" and len(set(parse(indicator.query).selectors)) > 1:
+        hint += "; if that series exists only during a failure, set `missing: skip`"
+    return replace(reaction, result="no-data", detail=detail, hint=hint)
 
 
 def _describe_point(point: IndicatorPoint, indicator: Indicator) -> str:

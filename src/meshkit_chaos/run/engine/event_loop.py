@@ -33,6 +33,7 @@ from meshkit_chaos.run.engine.faults import FaultExecutor
 from meshkit_chaos.run.engine.live_indicators import NO_LAG, LiveIndicators
 from meshkit_chaos.run.engine.observation_time import revert_outage_waits, stay_outage_waits
 from meshkit_chaos.run.engine.preconditions import SteadyStateMonitor, check_prerequisites, startup_indicators
+from meshkit_chaos.run.engine.request_counts import record_request_counts
 from meshkit_chaos.run.engine.sampling import FLUSH_EVERY_S, RunSampler, SampleCollector, SampleSink
 from meshkit_chaos.run.engine.state_machine import State, expected_unavailable, step
 from meshkit_chaos.run.engine.unexpected_exits import DeathDetector
@@ -264,7 +265,7 @@ class Engine:
         tasks.discard(task)
         if task.cancelled() or (error := task.exception()) is None:
             return
-        reason = str(error) if isinstance(error, ChaosError) else f"{type(error).__name__}: {error}"
+        reason = _describe_error(error)
         self._append(ev.ProblemNoted(where="engine", message=reason))
         if tasks is self._action_tasks:
             self._notify(do.EngineFailed(reason))
@@ -321,6 +322,7 @@ class Engine:
             lambda: watch_gateway(self._environment, self.emit),
             lambda: self._executor.stalls.watch(self._append),
             lambda: record_outside_changes(self._environment, self._append),
+            lambda: record_request_counts(self._environment, self._append),
             self._run_workloads,
             self._evaluate_in_background,
             *([self._environment.watch_incidents] if isinstance(self._environment, ReportsIncidents) else []),
@@ -353,7 +355,7 @@ class Engine:
             self._append(ev.ProblemNoted(where=f"indicator {indicator}", message=detail))
 
     def _on_background_error(self, error: BaseException) -> None:
-        self._notify(do.EngineFailed(f"{type(error).__name__}: {error}"))
+        self._notify(do.EngineFailed(_describe_error(error)))
 
     def _expected_unavailable(self) -> frozenset[str]:
         """Return the members that an active fault has stopped or may crash.
@@ -708,3 +710,9 @@ class Engine:
         for task in self._action_tasks | self._cleanup_tasks:
             task.cancel()
         await asyncio.gather(*self._action_tasks, *self._cleanup_tasks, return_exceptions=True)
+
+
+def _describe_error(error: BaseException) -> str:
+    while isinstance(error, BaseExceptionGroup):
+        error = error.exceptions[0]
+    return str(error) if isinstance(error, ChaosError) else f"{type(error).__name__}: {error}"

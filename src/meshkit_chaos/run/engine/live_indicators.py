@@ -230,6 +230,18 @@ class LiveIndicators:
                 while all(round_.tick < until for round_ in self._sampled.rounds_of(SCRAPE)[-1:]):
                     await self._new_round.wait()
 
+    async def wait_for_pending_alerts(self, *, within: Duration) -> None:
+        """Wait at most ``within`` until each pending alert has fired or cleared."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(within.seconds):
+                await self.catch_up()
+                while any(
+                    points[-1].state != "bad" and points[-1].pending_since is not None
+                    for points in self.points.values()
+                    if points
+                ):
+                    await self._new_round.wait()
+
     async def wait_until_good(self, indicator: str, *, after: int, within: Duration) -> tuple[bool, str]:
         """Wait for an indicator to be good. Return whether it was in time, and a description of the last reading."""
         return await self.wait_for_state(indicator, "good", after=after, within=within)

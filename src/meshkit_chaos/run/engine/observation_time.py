@@ -42,7 +42,8 @@ def settle_phase_end(plan: Plan, injected: Mapping[str, int], reverted: Mapping[
     ``injected`` and ``reverted`` map plan nodes to times. The phase has a minimum length if an objective applies to the phase
     itself.
     """
-    own = _MIN_SETTLE_PHASE_NS if any(objective.during == "settle" for objective in plan.scenario.objectives) else 0
+    is_measured = any(objective.during == "settle" or objective.on_proxy for objective in plan.scenario.objectives)
+    own = _MIN_SETTLE_PHASE_NS if is_measured else 0
     return max(max(now, _converge_end(plan, injected), _recover_end(plan, reverted)) + _sampling_margin(plan), now + own)
 
 

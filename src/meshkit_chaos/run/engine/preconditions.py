@@ -28,7 +28,7 @@ def startup_indicators(scenario: Scenario) -> tuple[str, ...]:
     These are the steady state's indicators or, if a scenario without faults has none, those of its objectives.
     """
     from_objectives = dict.fromkeys(
-        objective.indicator for objective in scenario.objectives if scenario.quiet and not objective.on_workload
+        objective.indicator for objective in scenario.objectives if scenario.quiet and objective.on_indicator
     )
     return scenario.steady_state.indicators or tuple(from_objectives)
 
@@ -58,6 +58,7 @@ class SteadyStateMonitor:
         now, live = self.clock.monotonic_ns(), self.live_indicators()
         waits = {name: Duration(max(0, min(ns, until - now))) for name, ns in limits.items() if live.last(name).state != "good"}
         await asyncio.gather(*(live.wait_until_good(name, after=now, within=within) for name, within in waits.items()))
+        await live.wait_for_pending_alerts(within=Duration(max(0, until - self.clock.monotonic_ns())))
 
     async def wait_until_good_together(self, names: Sequence[str], *, since: int, lasting: int, until: int) -> None:
         """Wait until each indicator has been good for ``lasting`` ns, and has a good sample from after all of them recovered.

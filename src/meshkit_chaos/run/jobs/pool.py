@@ -56,6 +56,7 @@ class Turn:
 
     alone: bool
     is_deploying: bool = True
+    had_neighbours: bool = False
 
     def follow(self, entry: ev.Entry) -> None:
         """Read an entry of the run's journal."""
@@ -89,6 +90,8 @@ class JobPool:
             wait_for_turn()
         self._waiting.remove(turn)
         self._running.append(turn)
+        for running in self._running:
+            running.had_neighbours |= len(self._running) > 1
         if self._room is not None:
             self._room.start_again()
         try:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.commands.helper_timeouts import wait_for_exit, waiting_steps
 from meshkit_chaos.environments.commands.processes import pidfd_open, read_process_stat
 
 _READY_TIMEOUT_S: Final = 15.0
@@ -94,7 +95,7 @@ class Watchdog:
             )
         assert process.stdout is not None
         with process.stdout as out:
-            readable, _, _ = select.select([out], [], [], _READY_TIMEOUT_S)
+            readable = any(select.select([out], [], [], step_s)[0] for step_s in waiting_steps(process.pid, _READY_TIMEOUT_S))
             if not readable or out.readline() != b"ready\n":
                 process.kill()
                 process.wait()
@@ -141,9 +142,7 @@ class Watchdog:
         """
         os.close(self._pidfd)
         self._heartbeats.close()
-        try:
-            self._process.wait(timeout=_EXIT_TIMEOUT_S)
-        except subprocess.TimeoutExpired:
+        if not wait_for_exit(self._process, _EXIT_TIMEOUT_S):
             self._process.returncode = 0  # it stays on purpose, to undo what is left after we exit
             return
         with contextlib.suppress(OSError):

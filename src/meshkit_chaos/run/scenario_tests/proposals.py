@@ -158,6 +158,8 @@ def _failing_world_candidates(scenario: Scenario, series: str) -> Iterator[str]:
     yield _format_world(f"out of order: {{from: 500ms, for: {max(held, _SECOND * 3)}}}", series)
     yield _format_world("out of order: {after: revert}", series)
     yield _format_world(f"members back after: {late}", series)
+    if any(objective.on_proxy for objective in scenario.objectives):
+        yield _format_world("retry storm: {from: 0s}", series)
     yield _format_world("member dies: {at: 500ms}", series)
 
 

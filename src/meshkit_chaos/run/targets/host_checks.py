@@ -13,16 +13,16 @@ from typing import Final
 from meshkit_chaos.base.errors import CannotRun, ChaosError
 from meshkit_chaos.environments.commands.processes import pidfd_open
 from meshkit_chaos.environments.kinds.driver import load_driver
-from meshkit_chaos.environments.kinds.process.impairments import condition_unavailable_reason
+from meshkit_chaos.environments.kinds.process.needs import list_fault_needs
 from meshkit_chaos.environments.kinds.process.specs import lab_folder
 from meshkit_chaos.environments.kinds.process.users import user_switch_unavailable_reason
+from meshkit_chaos.environments.needs import require_linux
 from meshkit_chaos.environments.network.isolated.client import require_network_support
 from meshkit_chaos.environments.registry import list_environment_ids, state_root
 from meshkit_chaos.environments.sampling.capacity import detect_capacity
 from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.environments.state import is_held, load_open_run, load_owned_state, load_quarantine
-from meshkit_chaos.faults import CATALOGUE, CONDITION_NAMES
-from meshkit_chaos.faults.conditions import DESTRUCTIVE_CONDITIONS
+from meshkit_chaos.faults import CATALOGUE
 from meshkit_chaos.scenario.environment.model import NetworkSettings
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed
 
@@ -36,6 +36,10 @@ def check_machine() -> list[CheckResult]:
 
     Each result is the check's name, whether it passed, and a detail or a hint.
     """
+    try:
+        require_linux()
+    except CannotRun as error:
+        return [*_check_python_version(), *_check_directories(), ("real runs", True, f"{UNSUPPORTED}: {error.with_hint}")]
     checks = (
         _check_python_version,
         _check_process_control,
@@ -117,12 +121,10 @@ def _check_user_switching() -> Iterator[CheckResult]:
 
 def _check_fault_support() -> Iterator[CheckResult]:
     """Report whether each fault that needs special host features is supported. This never fails: they are optional."""
-    for kind, fault in CATALOGUE.items():
-        for name in CONDITION_NAMES:
-            if name in fault.pulls:
-                reason = condition_unavailable_reason(name)
-                where = " for local processes that the run deploys" if name in DESTRUCTIVE_CONDITIONS else ""
-                yield f"fault {kind}", True, f"{UNSUPPORTED}: {reason}" if reason else f"supported{where}"
+    for kind in CATALOGUE:
+        for need in list_fault_needs(kind):
+            reason = need.find_obstacle()
+            yield f"fault {kind}", True, f"{UNSUPPORTED}: {reason}" if reason else "supported for local processes"
 
 
 def _check_member_capacity() -> Iterator[CheckResult]:

@@ -42,10 +42,10 @@ def open_run_target(
             hint = f"pass --built to the `env up` command that starts {environment}"
             raise UsageError("--built cannot change the binaries of an environment that is already running", hint=hint)
         run_target = PersistentRunTarget(
-            environment, observers, wait=wait, allow_writes=allow.writes, allow_upgrade=allow.upgrade
+            environment, observers, wait=wait, allow_writes=allow.writes, allow_load=allow.load, allow_upgrade=allow.upgrade
         )
         try:
-            _require_same_variables(environment, run_target.description, variables)
+            require_same_variables(environment, run_target.description, variables)
             return run_target, load_scenarios_for(file, run_target.description, is_selected)
         except (DocumentError, UsageError):
             run_target.close()
@@ -57,7 +57,7 @@ def open_run_target(
     if not is_deployed(description):
         state = attach_environment(description, variables, allow_commands=allow.commands, wait=wait)
         return PersistentRunTarget(
-            state.id, observers, wait=wait, allow_writes=allow.writes, allow_upgrade=allow.upgrade
+            state.id, observers, wait=wait, allow_writes=allow.writes, allow_load=allow.load, allow_upgrade=allow.upgrade
         ), scenarios
     build_error = None
     try:
@@ -67,7 +67,7 @@ def open_run_target(
     return DeployedRunTarget(description, variables, observers, deploy_error=build_error), scenarios
 
 
-def _require_same_variables(environment_id: str, description: EnvironmentDescription, variables: dict[str, str]) -> None:
+def require_same_variables(environment_id: str, description: EnvironmentDescription, variables: dict[str, str]) -> None:
     """Raise UsageError if a variable differs from the value with which a running environment was started."""
     for name, value in merged_vars(description, variables).items():
         if value != description.vars[name]:

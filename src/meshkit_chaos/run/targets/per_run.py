@@ -36,6 +36,7 @@ from meshkit_chaos.environments.kinds.driver import (
 )
 from meshkit_chaos.environments.kinds.simulated.virtual_time import VirtualClock, VirtualTimeLoop, run_in_virtual_time
 from meshkit_chaos.environments.members.logs import LOGS
+from meshkit_chaos.environments.needs import require_linux
 from meshkit_chaos.environments.network.http_clients import require_usable_certificates
 from meshkit_chaos.environments.protocol import Environment, asked_from
 from meshkit_chaos.environments.registry import remove_run_state, run_state_folder
@@ -123,6 +124,15 @@ class RunObservers:
         run_in_process(
             work, run.folder, readers=readers, on_second_signal=self.on_second_signal, meanwhile=preload_report_template
         )
+
+
+def require_usable_environment(description: EnvironmentDescription) -> Secrets:
+    """Return a real environment's secrets. Raises CannotRun if no scenario could run in it from this machine."""
+    require_linux()
+    require_usable_certificates(description.tls, Path(description.path).parent)
+    secrets = Secrets.from_description(description)
+    secrets.require_all()
+    return secrets
 
 
 def hide_secrets(run_target: RunTarget, scenarios: Iterable[Scenario]) -> None:
@@ -253,12 +263,8 @@ class DeployedRunTarget:
         self._deploy_error = deploy_error
         self._find_release = find_release
         self._with_release: EnvironmentDescription | CannotRun | None = None
-        self._support_checked = False
         self._allowed_commands: Allowlist = NO_COMMANDS
-        require_usable_certificates(description.tls, Path(description.path).parent)
-        secrets = Secrets.from_description(self.description)
-        secrets.require_all()
-        self.redactor = secrets.redactor
+        self.redactor = require_usable_environment(self.description).redactor
 
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
         """Permit the external commands that the environment file and the scenarios define to be executed.
@@ -277,11 +283,7 @@ class DeployedRunTarget:
         """Check that this machine supports the environment and the plan, and execute one run in a child process."""
         if self._deploy_error is not None:
             raise self._deploy_error
-        driver = load_driver(self.description)
-        if not self._support_checked:
-            driver.require_deployable(self.description)
-            self._support_checked = True
-        require_supported_faults(plan)
+        require_supported_faults(plan, deploys=True)
         work = partial(self._deploy_and_run, self._description_for(plan), plan, run, state := run_state_folder(run.run))
         try:
             self._observers.run_in_process(work, run)
@@ -357,14 +359,8 @@ class SimulatedRunTarget:
         self.redactor = build_redactor(self.description)  # a simulation reads no declared secrets
 
     def authorize_commands(self, scenarios: Sequence[Scenario], *, allow: bool) -> None:
-        """Raise CannotRun if a scenario uses commands. A simulation runs none, so a probe that needs one would always fail."""
         del allow
-        if uses := scenario_commands(
-            structs.replace(scenario, workloads=()) for scenario in scenarios
-        ):  # workloads are simulated
-            raise CannotRun(
-                f"a simulated environment cannot run commands, such as {uses[0]}", hint="choose a real environment with --env"
-            )
+        reject_simulated_commands(scenarios)
 
     def execute(self, plan: Plan, run: ScheduledRun) -> None:
         """Execute one run against a new simulated environment, in virtual time."""
@@ -386,6 +382,14 @@ class SimulatedRunTarget:
 
     def close(self) -> None:
         """Do nothing, because no resources are held between runs."""
+
+
+def reject_simulated_commands(scenarios: Iterable[Scenario]) -> None:
+    """Raise CannotRun if a probe uses a command. A simulation runs none, so the probe would always fail."""
+    if uses := scenario_commands(structs.replace(scenario, workloads=()) for scenario in scenarios):
+        raise CannotRun(
+            f"a simulated environment cannot run commands, such as {uses[0]}", hint="choose a real environment with --env"
+        )
 
 
 def grant_commands(uses: tuple[CommandUse, ...], *, allow: bool) -> Allowlist:

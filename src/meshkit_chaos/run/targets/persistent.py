@@ -31,12 +31,13 @@ from meshkit_chaos.environments.kinds.driver import (
     require_supported_faults,
 )
 from meshkit_chaos.environments.kinds.reopen import open_environment
+from meshkit_chaos.environments.needs import require_linux
 from meshkit_chaos.environments.network.http_clients import require_usable_certificates
 from meshkit_chaos.environments.protocol import MustBeClaimed
 from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
 from meshkit_chaos.environments.state import EnvironmentState, OpenRun, Quarantine
 from meshkit_chaos.plan import Plan
-from meshkit_chaos.plan.permissions import find_writers, reject_data_destruction
+from meshkit_chaos.plan.permissions import MODEST_RATE, find_heavy_loads, find_writers, reject_data_destruction
 from meshkit_chaos.plan.upgrades import require_upgrade_permission
 from meshkit_chaos.run.engine.single_run import run_once
 from meshkit_chaos.run.rollback.after_crash import (
@@ -83,6 +84,7 @@ class PersistentRunTarget:
         *,
         wait: Duration,
         allow_writes: bool = False,
+        allow_load: bool = False,
         allow_upgrade: bool = False,
     ) -> None:
         """Lock the running environment, waiting up to ``wait`` for it. Raises EnvironmentDirty if it needs recovery."""
@@ -90,7 +92,7 @@ class PersistentRunTarget:
         self._folder = environment_folder(environment_id)
         self._observers = observers
         self._wait = wait
-        self._allow_writes, self._allow_upgrade = allow_writes, allow_upgrade
+        self._allow_writes, self._allow_load, self._allow_upgrade = allow_writes, allow_load, allow_upgrade
         self._allowed_commands: Allowlist = NO_COMMANDS
         self._watchdog_cleanup = NO_FOLLOW_UP
         self._lease = _lock_environment(self._folder, wait)  # lock first, or another process could stop or redeploy it
@@ -129,7 +131,7 @@ class PersistentRunTarget:
         """Permit the external commands that the scenarios define, or raise CannotRun if there are any and ``allow`` is false.
 
         The environment's own commands were permitted when it was registered. Also raises CannotRun if a workload or check would
-        write to a system that was not deployed here, unless that was allowed.
+        write to a system that was not deployed here, or load it heavily, unless that was allowed.
         """
         require_upgrade_permission(scenarios, self.description, allowed=self._allow_upgrade, environment_id=self._id)
         writers = find_writers(scenarios, self.description)
@@ -137,6 +139,12 @@ class PersistentRunTarget:
             raise CannotRun(
                 f"{format_list(writers)} would write to {self._id}, which meshkit-chaos did not deploy",
                 hint="add --allow-writes if the test data may stay there; a check can also overwrite your own data",
+            )
+        if (heavy := find_heavy_loads(scenarios)) and not self._allow_load and not is_deployed(self.description):
+            raise CannotRun(
+                f"{format_list(heavy)} would send more than {MODEST_RATE} requests a second to {self._id}, which meshkit-chaos "
+                "did not deploy",
+                hint="add --allow-load if the system can take that load, or lower the workload's `rate`",
             )
         self._allowed_commands = grant_commands(scenario_commands(scenarios), allow=allow)
 
@@ -250,6 +258,7 @@ def attach_environment(
     EnvironmentDirty if the environment is dirty, unless ``allow_dirty`` is set, in which case its rollback state is kept.
     By default, the id is the environment's name, with a suffix if another system has that name.
     """
+    require_linux()
     system = identify_system(description, variables)
     description = load_driver(description).with_current_members(description, variables)
 

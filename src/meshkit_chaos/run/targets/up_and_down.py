@@ -15,12 +15,11 @@ from meshkit_chaos.environments.commands.allowlist import environment_commands
 from meshkit_chaos.environments.kinds.driver import EnvironmentRequest, StandingEnvironment, load_driver
 from meshkit_chaos.environments.kinds.reopen import open_environment
 from meshkit_chaos.environments.registry import environment_folder, list_environment_ids
-from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.environments.state import hold_lease, load_open_run, load_quarantine
 from meshkit_chaos.run.builds.native import pin_built_binaries
 from meshkit_chaos.run.rollback.after_crash import mark_accepted
 from meshkit_chaos.run.targets.identity import save_origin
-from meshkit_chaos.run.targets.per_run import grant_commands
+from meshkit_chaos.run.targets.per_run import grant_commands, require_usable_environment
 from meshkit_chaos.run.targets.status import locate_members
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
@@ -46,7 +45,7 @@ def deploy_persistent(
     folder = environment_folder(environment_id)
     with hold_lease(folder, holder="`env up`"):
         _require_not_running(folder, environment_id)
-        Secrets.from_description(description).require_all()
+        require_usable_environment(description)
         request = EnvironmentRequest(
             description=description,
             folder=folder,

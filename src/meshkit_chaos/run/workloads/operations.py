@@ -34,7 +34,7 @@ class OperationChooser:
         if self._release is not None:
             return self._release
         key, operations = self.rng.choice(self.keys), self.workload.operations
-        match self.workload.model:
+        match self.workload.consistency_model:
             case "set":
                 f = "add"
             case "register":

@@ -28,7 +28,9 @@ from meshkit_chaos.environments.protocol import Environment, RunsWorkloads, Work
 from meshkit_chaos.plan import Plan
 from meshkit_chaos.run.engine.sampling import SampleSink
 from meshkit_chaos.run.workloads.final_read import RETRY_PAUSE_S, FinalRead, IncompleteRead, RecordEvent
+from meshkit_chaos.run.workloads.load import RunningLoad
 from meshkit_chaos.run.workloads.operations import OperationChooser, final_operation
+from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.slo import Band, CheckResult, Duration, Probe
 from meshkit_chaos.slo.consistency.jepsen_format import Event, fits_shape
 from meshkit_chaos.slo.consistency.operations import hashable
@@ -37,6 +39,7 @@ from meshkit_chaos.slo.json_codec import encode
 from meshkit_chaos.slo.probe import WorkloadCheck
 from meshkit_chaos.slo.workload import UNREADABLE_VALUE, Reply, Request, Workload
 from meshkit_chaos.verdict.journal import events as ev
+from meshkit_chaos.verdict.journal.requests import encode_requests
 
 _INSERTIONS: Final = frozenset({"add", "enqueue"})
 _EVENT_TYPES: Final[Mapping[str, Literal["ok", "fail", "info"]]] = {"ok": "ok", "fail": "fail", "unknown": "info"}
@@ -54,6 +57,12 @@ class _Timing:
 
     start: int
     took: asyncio.Future[float | None]
+
+
+def _open_client(environment: Environment, workload: Workload) -> WorkloadClient:
+    if not isinstance(environment, RunsWorkloads):
+        raise EnvironmentProblem("this kind of environment cannot run workloads")
+    return environment.open_workload_client(workload)
 
 
 class _RunningWorkload:
@@ -95,9 +104,7 @@ class _RunningWorkload:
             yield self._last_number
 
     def _open_client(self) -> WorkloadClient:
-        if not isinstance(self._environment, RunsWorkloads):
-            raise EnvironmentProblem("this kind of environment cannot run workloads")
-        return self._environment.open_workload_client(self.workload)
+        return _open_client(self._environment, self.workload)
 
     async def run_client(self, number: int) -> None:
         """Send one client's operations until the workload stops."""
@@ -123,7 +130,7 @@ class _RunningWorkload:
                     self._refused_since.setdefault(request.key, sent_at)
                 chooser.observe(request, reply)
                 self._starting.discard(number)
-                if reply.outcome == "ok" and request.f in MODELS[workload.model].evidence:
+                if reply.outcome == "ok" and request.f in MODELS[workload.consistency_model].evidence:
                     self._acknowledged = True
                     if not self._starting:
                         self.under_way.set()
@@ -213,11 +220,13 @@ class _RunningWorkload:
         try:
             async with timer.running():
                 reply = await client.send(member, request)
-        except TimeoutError:
-            reply = Reply("unknown", error=f"no response within {limit}")
+        except TimeoutError as timeout:
+            # A client that is cancelled notes what it has received on that cancellation.
+            received = "".join(getattr(timeout.__context__, "__notes__", ()))
+            reply = Reply("unknown", error=f"no {'complete ' * bool(received)}response within {limit}{received}")
         now = self._clock.monotonic_ns()
         reply = self._correct_outcome(request.f, structs.replace(reply, value=self._redact_value(reply.value)))
-        value = reply.value if request.f in MODELS[self.workload.model].reads else request.value
+        value = reply.value if request.f in MODELS[self.workload.consistency_model].reads else request.value
         message = self._to_storable_text(self.redactor.text(reply.error))
         error = None if reply.declined else " ".join(message.split())[:_MAX_ERROR_LENGTH] or None
         record(Event(process, _EVENT_TYPES[reply.outcome], request.f, value, request.key, now, member, error))
@@ -235,7 +244,7 @@ class _RunningWorkload:
 
     def _correct_outcome(self, f: str, reply: Reply) -> Reply:
         """Apply the rules that hold for every kind of client."""
-        shape = MODELS[self.workload.model].reads.get(f, "any")
+        shape = MODELS[self.workload.consistency_model].reads.get(f, "any")
         if reply.outcome == "ok" and not fits_shape(reply.value, shape):
             reply = Reply("unknown", error=f"{UNREADABLE_VALUE}: it is not a {'list' if shape == 'list' else 'number'}")
         if reply.outcome == "unknown" and f == "read":  # it has no effect
@@ -290,9 +299,14 @@ class WorkloadRunner:
     """Runs all workloads of one run in the background, until ``finish``. The run's id makes their keys unique."""
 
     def __init__(self, plan: Plan, environment: Environment, clock: Clock, *, run: str) -> None:
-        self._within, self._clock = plan.scenario.rollback.within, clock
+        self._within, self._clock, self._environment = plan.scenario.rollback.within, clock, environment
+        loads = [workload for workload in plan.scenario.workloads if workload.load]
+        members, virtual = tuple(member.name for member in plan.environment.members), kind_of(plan.environment).virtual
+        self._loads = {load.name: RunningLoad(load, members, clock, virtual=virtual, loads=len(loads)) for load in loads}
         self._workloads = {
-            workload.name: _RunningWorkload(workload, plan, environment, clock, run=run) for workload in plan.scenario.workloads
+            workload.name: _RunningWorkload(workload, plan, environment, clock, run=run)
+            for workload in plan.scenario.workloads
+            if not workload.load
         }
         self._thresholds = {
             indicator.probe.name: indicator.band for indicator in plan.scenario.indicators if indicator.probe is not None
@@ -304,7 +318,7 @@ class WorkloadRunner:
 
     @property
     def running(self) -> bool:
-        """Whether there are workloads that have been started and not yet finished."""
+        """Whether there are workloads with a final read that have been started and not yet finished."""
         return bool(self._workloads) and self._sink is not None
 
     async def run(self, sink: SampleSink, *, flush_every_s: float, redactor: Redactor) -> None:
@@ -313,13 +327,17 @@ class WorkloadRunner:
         for running in self._workloads.values():
             running.redactor = redactor
             self._clients += (asyncio.create_task(running.run_client(number)) for number in range(running.client_count))
+        self._clients += (asyncio.create_task(self._run_load(load, redactor)) for load in self._loads.values())
         for task in self._clients:
             task.add_done_callback(
                 lambda done: sink.on_error(error) if not done.cancelled() and (error := done.exception()) else None
             )
-        while self._workloads:
+        while self._workloads or self._loads:
             await asyncio.sleep(flush_every_s)
             await asyncio.shield(self._flush(sink))
+
+    async def _run_load(self, load: RunningLoad, redactor: Redactor) -> None:
+        await load.run(_open_client(self._environment, load.workload), redactor)
 
     async def wait_until_under_way(self, deadline: int) -> None:
         """Wait for the clients until the monotonic time ``deadline``, so that the first fault does not hit an idle system."""
@@ -327,19 +345,23 @@ class WorkloadRunner:
             async with asyncio.timeout((deadline - self._clock.monotonic_ns()) / 1e9):
                 for running in self._workloads.values():
                     await running.under_way.wait()
+                for load in self._loads.values():
+                    await load.under_way.wait()
 
     async def measure(self, probe: Probe) -> CheckResult:
         """Take one sample for the probe of an indicator on a workload."""
         assert isinstance(probe.check, WorkloadCheck)
-        if probe.check.workload not in self._workloads:
+        if (running := self._workloads.get(probe.check.workload) or self._loads.get(probe.check.workload)) is None:
             return not_checked(f"the workload {probe.check.workload} is not running")
-        return await self._workloads[probe.check.workload].measure(probe.check, probe.every, self._thresholds.get(probe.name))
+        return await running.measure(probe.check, probe.every, self._thresholds.get(probe.name))
 
     async def finish(self, *, aborted: Callable[[], bool]) -> None:
         """Let the clients complete their operations, read the final state unless the run was aborted, and store the history."""
         sink, self._sink = self._sink, None
         if sink is None:
             return
+        for load in self._loads.values():
+            load.stopping = True
         await asyncio.gather(
             *(workload.await_final_grant(within=self._within, aborted=aborted) for workload in self._workloads.values())
         )
@@ -348,6 +370,9 @@ class WorkloadRunner:
         if aborted():
             await self.cancel()
         await asyncio.gather(*self._clients, return_exceptions=True)
+        await self._flush(sink)
+        for name in () if self._unwritable else self._loads:
+            sink.record(ev.WorkloadFinished(workload=name, final_read=False))
         await asyncio.gather(*(self._finish_workload(name, sink, aborted) for name in self._workloads))
 
     async def _finish_workload(self, name: str, sink: SampleSink, aborted: Callable[[], bool]) -> None:
@@ -393,12 +418,18 @@ class WorkloadRunner:
         async with self._writing:
             for name, running in self._workloads.items():
                 lines, running.lines = running.lines, []
-                if not lines or self._unwritable:
-                    continue
-                try:
-                    block = await asyncio.to_thread(lambda data: sink.keep(zlib.compress(data)), b"".join(lines))
-                except JournalUnwritable as error:
-                    self._unwritable = True
-                    sink.on_unwritable(error)
-                else:
+                if lines and (block := await self._keep(sink, b"".join(lines))):
                     sink.record(ev.OperationsFlushed(workload=name, block=block, events=len(lines)))
+            for name, load in self._loads.items():
+                requests, load.completed = load.completed, []
+                if requests and (block := await self._keep(sink, encode_requests(requests))):
+                    sink.record(ev.RequestsFlushed(workload=name, block=block, requests=len(requests)))
+
+    async def _keep(self, sink: SampleSink, data: bytes) -> str:
+        """Store a compressed block and return its name, or an empty string if the journal cannot be written."""
+        try:
+            return "" if self._unwritable else await asyncio.to_thread(lambda: sink.keep(zlib.compress(data)))
+        except JournalUnwritable as error:
+            self._unwritable = True
+            sink.on_unwritable(error)
+            return ""

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import math
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Final
 
 from msgspec import UNSET, Struct, structs
 from msgspec.structs import replace
 
+from meshkit_chaos.scenario.builders.alert_rules import find_alert_rule
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
 from meshkit_chaos.scenario.lint.checks import lint_check
 from meshkit_chaos.scenario.lint.exported_series import ExportedSeries, lint_query_against_exported
@@ -67,6 +69,8 @@ class LintContext(Struct, frozen=True, kw_only=True):
     environment: EnvironmentDescription | None
     round_every: Duration
     exported: ExportedSeries | None = None
+    read_rules: Callable[[str], bytes | None] = lambda _: None
+    """Returns the content of a rule file, given its path from the scenario file."""
     workloads: Mapping[str, Workload] | None = {}
     """The file's workloads, or None if some are invalid."""
 
@@ -173,6 +177,7 @@ def _build_indicator(name: str, text: IndicatorText, *, at: Location, context: L
         return _build_workload_indicator(name, text, text.workload, at=at, context=context)
     if text.measure is not None:
         at.child("measure").report("MC144", "`measure` needs a `workload`", hint="add `workload: NAME`", of_key=True)
+    text = _with_alert_rule(text, at=at, context=context)
     probe = _build_probe(name, text.probe, at=at.child("probe"), context=context) if text.probe is not None else None
     query, band = _resolve_query_and_threshold(name, text, at=at, context=context)
     has_query = text.promql is not None or text.alert is not None
@@ -192,16 +197,34 @@ def _build_indicator(name: str, text: IndicatorText, *, at: Location, context: L
         source=name if probe is not None else "scrape",
         probe=probe,
         alert=text.alert is not None,
+        pending_for=text.pending_for if text.pending_for and text.pending_for.ns else UNSET,
+        keep_firing_for=text.keep_firing_for if text.keep_firing_for and text.keep_firing_for.ns else UNSET,
     )
     every = probe.every if probe is not None else context.round_every
     return AnalysedIndicator(indicator=indicator, every=every, facts=facts if isinstance(facts, QueryFacts) else None)
+
+
+def _with_alert_rule(text: IndicatorText, *, at: Location, context: LintContext) -> IndicatorText:
+    """Return an indicator's keys with the expression and the clauses of the rule that it names, if any."""
+    needed = {"rules": "alert", "labels": "rules", "pending_for": "alert", "keep_firing_for": "alert"}
+    for name, other in needed.items():
+        if getattr(text, name) is not None and getattr(text, other) is None:
+            key = name.removeprefix("pending_")
+            at.child(key).report("MC014", f"`{key}` needs `{other}`", hint=f"add `{other}`, or remove `{key}`", of_key=True)
+    if text.rules is None or text.alert is None:
+        return text
+    rule = find_alert_rule(context.read_rules(text.rules), text.alert, text.labels or {}, file=text.rules, at=at)
+    if rule is None:
+        return text.model_copy(update={"alert": "up < 0"})  # a valid stand-in, so that the problem is reported only once
+    clauses = {name: getattr(rule, name) for name in ("pending_for", "keep_firing_for") if getattr(text, name) is None}
+    return text.model_copy(update={"alert": rule.expression, **clauses})
 
 
 def _build_workload_indicator(
     name: str, text: IndicatorText, workload_name: str, *, at: Location, context: LintContext
 ) -> AnalysedIndicator:
     """Build an indicator on a workload's operations. It is recorded by a probe that contacts no member."""
-    for key in ("promql", "alert", "probe", "kind"):
+    for key in ("promql", "alert", "rules", "probe", "kind"):
         if getattr(text, key) is not None:
             at.child(key).report("MC014", f"`{key}` cannot be combined with `workload`", hint=f"remove `{key}`", of_key=True)
     check = WorkloadCheck(workload=workload_name, measure=text.measure or "success")
@@ -209,7 +232,8 @@ def _build_workload_indicator(
         hint = 'good: ">= 0.9"' if check.measure == "success" else 'good: "< 0.1"'
         at.report("MC113", f"the indicator {name!r} has no threshold", hint=hint, of_key=True)
     workload = find_workload(workload_name, context, at=at.child("workload")) or Workload(name="", model="set", operations=())
-    every = max(field_default(Probe.every), workload.every * 2)
+    interval = Duration(math.ceil(1000 / workload.load.rate) * 10**6) if workload.load else workload.every
+    every = max(field_default(Probe.every), interval * 2)
     probe = Probe(name=name, check=check, every=every, timeout=every * 2 + workload.timeout, asked_from=workload.asked_from)
     query = f'max({PROBE_VALUE}{{probe="{name}"}})'
     indicator = build_value(

@@ -290,7 +290,7 @@ def _find_indicator_uses(
         if isinstance(placed.step, FaultStep):
             yield from ((condition.until, placed.at.child(key, "until")) for key, condition in placed.step.wait_conditions)
     for objective, at in zip(scenario.objectives, objectives_at, strict=True):
-        if not objective.on_workload:
+        if objective.on_indicator:
             yield objective.indicator, at.child(objective.form)
     for number, rail in enumerate(scenario.guard_rails):
         yield rail.indicator, locate("guard_rails").child(number, "indicator")

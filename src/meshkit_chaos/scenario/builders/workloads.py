@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from meshkit_chaos.scenario.builders.indicators import LintContext, lint_client_name
-from meshkit_chaos.scenario.lint.checks import lint_check, lint_template, templated_strings
+from meshkit_chaos.scenario.lint.checks import lint_address, lint_check, lint_template, templated_strings
 from meshkit_chaos.scenario.schema.workloads import OperationText, WorkloadText
 from meshkit_chaos.scenario.templates import template_references
 from meshkit_chaos.scenario.yaml.bindings import build_value
@@ -15,11 +15,13 @@ from meshkit_chaos.scenario.yaml.problems import Location
 from meshkit_chaos.slo import TcpCheck
 from meshkit_chaos.slo.consistency.registry import MODELS
 from meshkit_chaos.slo.consistency.response_values import pattern_problem
-from meshkit_chaos.slo.workload import ModelName, RequestTemplate, ValueSource, Workload
+from meshkit_chaos.slo.workload import GrpcHealthCheck, ModelName, RequestLoad, RequestTemplate, ValueSource, Workload
 
 _RULE: Final = "MC144"
 _ARGUMENTS: Final = {"add": ("value",), "write": ("value",), "enqueue": ("value",), "cas": ("old", "value")}
 """The templates that an operation's request must use."""
+_LOAD_KEYS: Final = ("rate", "http", "tcp", "grpc")
+_CLIENT_KEYS: Final = ("operations", "program", "clients", "keys", "every", "members")
 
 
 def build_workloads(texts: Mapping[str, WorkloadText], *, at: Location, context: LintContext) -> dict[str, Workload]:
@@ -27,10 +29,17 @@ def build_workloads(texts: Mapping[str, WorkloadText], *, at: Location, context:
 
 
 def _build_workload(name: str, text: WorkloadText, *, at: Location, context: LintContext) -> Workload:
-    if (text.operations is None) == (text.program is None):
-        at.report(_RULE, f"the workload {name!r} needs exactly one of `operations` and `program`", of_key=True)
     if text.asked_from is not None and context.environment is not None:
         lint_client_name(text.asked_from, context.environment, at=at.child("from"))
+    for key in _CLIENT_KEYS if text.model == "requests" else _LOAD_KEYS:
+        if getattr(text, key) is not None:
+            hint = "set `rate` instead" if key in ("every", "clients") else f"remove `{key}`, or change the model"
+            at.child(key).report(_RULE, f"`{key}` cannot be combined with `model: {text.model}`", hint=hint, of_key=True)
+    if text.model == "requests":
+        load = _build_load(name, text, at=at, context=context)
+        return build_value(Workload, text, name=name, model=text.model, operations=(), load=load)
+    if (text.operations is None) == (text.program is None):
+        at.report(_RULE, f"the workload {name!r} needs exactly one of `operations` and `program`", of_key=True)
     if text.members == "each" and text.clients is not None:
         at.child("clients").report(_RULE, "with `members: each`, there is one client for each member", hint="remove `clients`")
     requests = {
@@ -49,6 +58,26 @@ def _build_workload(name: str, text: WorkloadText, *, at: Location, context: Lin
     if "claim" in operations and text.members != "each":
         at.report(_RULE, "`claim` asks each member whether it holds the lock", hint="add `members: each`", of_key=True)
     return build_value(Workload, text, name=name, model=text.model, operations=operations, requests=requests, command=command)
+
+
+def _build_load(name: str, text: WorkloadText, *, at: Location, context: LintContext) -> RequestLoad:
+    checks = [
+        *(given.value() for given in (text.http, text.tcp) if given),
+        *([build_value(GrpcHealthCheck, text.grpc, address=text.grpc.address)] if text.grpc else []),
+    ]
+    if len(checks) != 1:
+        hint = "" if checks else 'add a request, such as `http: {url: "http://${member.host}:8080/"}`'
+        at.report(_RULE, f"the workload {name!r} needs exactly one of `http`, `tcp` and `grpc`", hint=hint, of_key=True)
+        return RequestLoad(check=TcpCheck(address=""))
+    if isinstance(check := checks[0], GrpcHealthCheck):
+        lint_template(check.address, at=at.child("grpc", "address"), known=context.known_templates)
+        lint_address(check.address, at=at.child("grpc", "address"))
+    else:
+        lint_check(check, at=at, known=context.known_templates)
+    if isinstance(check, TcpCheck) and check.expect is None:
+        message = "a TCP load needs `expect`, because the kernel also accepts connections for a frozen process"
+        at.child("tcp").report(_RULE, message, hint="add `send` and `expect`", of_key=True)
+    return build_value(RequestLoad, text, check=check)
 
 
 def _lint_operations(operations: Collection[str], model: ModelName, *, at: Location) -> None:

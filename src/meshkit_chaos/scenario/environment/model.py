@@ -3,7 +3,7 @@
 Strings may contain templates, which are expanded at deployment: ``${member.name}``, ``${member.index}`` (from 1),
 ``${member.host}``, ``${member.dir}``, ``${member.port.NAME}``, ``${environment.dir}`` (the file's directory), ``${var.NAME}``,
 ``${joined.NAME}``, ``${secret.NAME}``, ``${client.NAME.host}``, ``${client.NAME.port.PORT}``, the same two for a
-``dependency``, ``${certificate.FILE}``, and ``${binary.NAME}``.
+``dependency``, ``${proxy.NAME.host}``, ``${proxy.NAME.port}``, ``${certificate.FILE}``, and ``${binary.NAME}``.
 
 Secrets are only references here. Their values are read when they are used, and never appear in a YAML file, state file or
 record.
@@ -16,7 +16,13 @@ from typing import Any, Literal, TypeVar, cast
 from msgspec import UNSET, Struct, UnsetType
 
 from meshkit_chaos.faults import LeverName
-from meshkit_chaos.scenario.environment.settings import CertificateSettings, ExternalMetrics, TlsFiles, UpgradeSettings
+from meshkit_chaos.scenario.environment.settings import (
+    CertificateSettings,
+    ExternalMetrics,
+    ProxySettings,
+    TlsFiles,
+    UpgradeSettings,
+)
 from meshkit_chaos.slo import Check, Duration
 from meshkit_chaos.slo.json_codec import convert
 
@@ -343,6 +349,7 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     upgrade: UpgradeSettings | UnsetType = UNSET
     accepted_risks: tuple[str, ...] | UnsetType = UNSET
     redact: dict[str, bool] | UnsetType = UNSET
+    proxies: dict[str, ProxySettings] | UnsetType = UNSET
 
     def settings_as(self, settings_type: type[Settings]) -> Settings:
         """Return the ``settings`` that are specific to this kind of environment, converted from plain data to a struct."""
@@ -357,6 +364,16 @@ class EnvironmentDescription(Struct, frozen=True, kw_only=True):
     def others(self) -> tuple[ClientDescription | DependencyDescription, ...]:
         """The environment's programs that are not members: its clients and its dependencies."""
         return (*self.clients, *self.dependencies)
+
+    @property
+    def all_proxies(self) -> dict[str, ProxySettings]:
+        """The proxies, by the name of the member or dependency behind each."""
+        return self.proxies or {}
+
+    def callers_of(self, service: str) -> tuple[ProgramDescription, ...]:
+        """Return the programs that must use the proxy of a service. One-off clients have exited before any fault."""
+        exempt = {service, *self.all_proxies[service].direct, *(client.name for client in self.clients if client.once)}
+        return tuple(program for program in self.all_programs if program.name not in exempt)
 
     @property
     def long_running_clients(self) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""The frozen settings of an environment's metrics server, certificates and upgrade.
+"""The frozen settings of an environment's metrics server, certificates, proxies and upgrade.
 
 They never contain a secret's value. ``SecretRef`` names its source, which is read when a connection is made.
 """
@@ -13,6 +13,7 @@ from meshkit_chaos.faults.actions import Version
 from meshkit_chaos.slo import Duration
 
 Flavour = Literal["prometheus", "thanos", "mimir", "victoriametrics"]
+ProxyProtocol = Literal["tcp", "http", "https"]
 
 
 class SecretRef(Struct, frozen=True, kw_only=True):
@@ -181,3 +182,15 @@ class UpgradeSettings(Struct, frozen=True, kw_only=True):
 
     def of(self, version: Version) -> VersionSettings:
         return self.old if version == "old" else self.new
+
+
+class ProxySettings(Struct, frozen=True, kw_only=True):
+    """A proxy in front of the named ``port`` of a member or dependency. The programs in ``direct`` may bypass it."""
+
+    protocol: ProxyProtocol
+    port: str
+    direct: tuple[str, ...] = ()
+
+
+def proxy_templates(service: str, host: str, port: int) -> dict[str, str]:
+    return {f"proxy.{service}.host": host, f"proxy.{service}.port": str(port)}

@@ -53,6 +53,8 @@ class EnvironmentKind:
     """Whether network faults can cover services that the environment file does not list."""
     places_members = False
     """Whether the driver's environments implement ``PlacesMembers``."""
+    proxies_avoid_links = False
+    """Whether the traffic through a proxy takes a path that network faults do not affect."""
     look_every_s = 0.5
     """The interval in seconds between checks for members that exited unexpectedly."""
     teardown_within = Duration(10 * 10**9)
@@ -77,6 +79,10 @@ class EnvironmentKind:
     def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
         """Return the conditions, such as CPU or memory limits, that this environment can apply to its members."""
         return ()
+
+    def has_proxies(self, description: EnvironmentDescription) -> bool:
+        """Return whether the environment file can have ``proxies``."""
+        return False
 
     def with_size_of(self, description: EnvironmentDescription, other: EnvironmentDescription) -> EnvironmentDescription:
         """Return an environment with as many members as ``other``, if its file leaves their number to the running system."""

@@ -22,8 +22,13 @@ def lint_check(check: Check, *, at: Location, known: TemplateNames) -> None:
         lint_template(text, at=place, known=known)
     if isinstance(check, HttpCheck):
         lint_url(check.url, at=at.child("http", "url"))
-    if isinstance(check, TcpCheck) and ":" not in check.address and not _FULL_ADDRESS_TEMPLATE.search(check.address):
-        at.child("tcp", "address").report("MC126", f"{check.address!r} has no port", hint="write host:port")
+    if isinstance(check, TcpCheck):
+        lint_address(check.address, at=at.child("tcp", "address"))
+
+
+def lint_address(address: str, *, at: Location) -> None:
+    if ":" not in address and not _FULL_ADDRESS_TEMPLATE.search(address):
+        at.report("MC126", f"{address!r} has no port", hint="write host:port")
 
 
 def lint_url(url: str, *, at: Location) -> None:

@@ -43,7 +43,7 @@ def lint_objectives(draft: ScenarioDraft, measured: Mapping[str, AnalysedIndicat
     for objective, place in zip(draft.scenario.objectives, draft.objectives_at, strict=True):
         _lint_after(objective, faults, place)
         _lint_tolerance(objective, draft.scenario.steady_state.lasting, place)
-        if not objective.on_workload and (found := measured.get(objective.indicator)) is not None:
+        if objective.on_indicator and (found := measured.get(objective.indicator)) is not None:
             _lint_measurable(objective, found, place)
 
 

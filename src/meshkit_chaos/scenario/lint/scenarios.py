@@ -52,13 +52,15 @@ def lint_faultless_scenario(draft: ScenarioDraft) -> None:
         if reason := _needs_fault_reason(objective):
             at = draft.at.child("objectives", number, "during" if objective.type.measures == "share" else objective.form)
             at.report(
-                "MC109", f"{reason}, but scenario {draft.scenario.id} has no fault", hint=_FAULTLESS_HINT % objective.indicator
+                "MC109",
+                f"{reason}, but scenario {draft.scenario.id} has no fault",
+                hint=_FAULTLESS_HINT % objective.indicator if objective.on_indicator else _FAULTLESS_HINT.partition(";")[0],
             )
 
 
 def _needs_fault_reason(objective: Objective) -> str:
     """Return why an objective needs a fault, or an empty string if it does not."""
-    if objective.type.starts_at is not None:
+    if objective.type.starts_at is not None or objective.on_proxy:
         return f"`{objective.form}` is measured from a fault"
     if objective.during in ("inject", "revert"):
         return f"`during: {objective.during}` needs a fault"
@@ -172,7 +174,8 @@ def lint_undetectable_client_faults(draft: ScenarioDraft, environment: Environme
     indicators = [indicator for indicator in draft.scenario.indicators if indicator.name in evaluated]
     if any(workload.asked_from for workload in draft.scenario.workloads):
         return
-    if not indicators or any(
+    has_load = any(workload.load for workload in draft.scenario.workloads if workload.name in evaluated)
+    if not (indicators or has_load) or any(
         candidate.source == "scrape" or (candidate.probe is not None and candidate.probe.asked_from) for candidate in indicators
     ):
         return
@@ -188,7 +191,7 @@ def lint_undetectable_client_faults(draft: ScenarioDraft, environment: Environme
                 "this fault cuts off only clients, but every probe runs inside a member's own network, so no objective can "
                 "detect the fault"
             )
-            hint = "probe from a client of the environment: probe: {…, from: NAME}"
+            hint = "probe from a client of the environment: probe: {…, from: NAME}" + "; a workload takes `from` too" * has_load
             report_risk(
                 placed.at.child("with", key), "MC138", message, hint=hint, risk="unseen-outage", environment=environment
             )

@@ -244,6 +244,8 @@ def _lint_target_in_environment(target: Target, at: Location, environment: Envir
             hint = at.suggest(name, members) or f"members: {', '.join(members[:8])}"
             if any(dependency.name == name for dependency in environment.dependencies):
                 hint = f"write `target: {{dependency: {name}}}`"
+            elif any(client.name == name for client in environment.clients):
+                hint = f"{name} is a client, which no fault can target; list it under `dependencies` instead"
             at.child("names", number).report("MC118", f"{environment.name} has no member {name!r}", hint=hint)
     if target.count is not None and target.count > len(members):
         at.child("count").report("MC118", f"`count` is {target.count}, but {environment.name} has only {len(members)} members")

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from meshkit_chaos.scenario.environment.model import ClientDescription, DependencyDescription, EnvironmentDescription
+from meshkit_chaos.scenario.environment.settings import proxy_templates
 from meshkit_chaos.scenario.environment_kinds.registry import kind_of
 from meshkit_chaos.scenario.templates import TemplateNames, refers_to_secret
 
@@ -22,7 +23,7 @@ def template_names_of(environment: EnvironmentDescription) -> TemplateNames:
         certificates=frozenset(environment.certificates.files if environment.certificates is not None else ()),
         others=frozenset(
             name for other in environment.others for name in address_templates(other, "", dict.fromkeys(other.ports, ""))
-        ),
+        ).union(*(proxy_templates(service, "", 0) for service in environment.all_proxies)),
     )
 
 

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
-from pydantic import Tag
+from msgspec import UNSET
+from pydantic import Field, Tag, model_validator
+from pydantic_core import PydanticCustomError
 
 from meshkit_chaos.scenario.yaml.bindings import build_value
 from meshkit_chaos.scenario.yaml.field_types import (
     TAG_PREFIX,
+    CountOrShare,
     DurationOrZero,
     Identifier,
     Line,
@@ -19,9 +22,10 @@ from meshkit_chaos.scenario.yaml.field_types import (
     required_key,
 )
 from meshkit_chaos.scenario.yaml.strict_model import StrictModel
-from meshkit_chaos.slo import Duration, Form, Objective
+from meshkit_chaos.slo import Duration, Form, Objective, Ratio
 
 ObservedPhase = Literal["baseline", "inject", "hold", "revert", "settle", "verify"]
+_PERCENTILE: Final = 99
 
 
 class _RecoveryTimeText(StrictModel):
@@ -116,6 +120,75 @@ class StayText(StrictModel):
         )
 
 
+class ServeText(StrictModel):
+    """An SLO on a request load: it limits the failed requests, a latency percentile, or both. By default, none may fail."""
+
+    serve: Line = required_key("The workload whose requests are evaluated. Its model must be `requests`.", examples=["traffic"])
+    failed: CountOrShare | None = optional_key(
+        "The number or the share of requests that may fail. The default is 0, unless `latency` is set.", examples=["1%", 3]
+    )
+    latency: PositiveDuration | None = optional_key(
+        "The time within which `percentile` percent of the requests must succeed. A failed request counts as too slow.",
+        examples=["300ms"],
+    )
+    percentile: Annotated[float, Field(ge=1, le=100)] | None = optional_key(
+        "The percentile that `latency` limits.", default=_PERCENTILE, examples=[99.9]
+    )
+    during: ObservedPhase | None = optional_key(
+        "Evaluate only the requests that are sent in this phase. The default is the run from the baseline to its end.",
+        examples=["hold"],
+    )
+    id: Identifier | None = optional_key(
+        "The name of the objective, which must be unique in the scenario. The default combines the objective's type and "
+        "its workload."
+    )
+    informational: bool | None = optional_key(
+        "Measure and report the objective, but do not let it affect the verdict.", Objective.informational
+    )
+
+    @model_validator(mode="after")
+    def _require_latency(self) -> ServeText:
+        if self.percentile is not None and self.latency is None:
+            said = {"said": "'percentile' needs 'latency'", "hint": "add a limit, such as `latency: 300ms`"}
+            raise PydanticCustomError("missing_one", "{said}", said)
+        return self
+
+    def value(self) -> Objective:
+        failed = 0 if self.failed is None and self.latency is None else self.failed
+        return build_value(
+            Objective,
+            self,
+            id=self.id or f"serve-{self.serve}",
+            form="serve",
+            indicator=self.serve,
+            during=self.during,
+            failed_count=failed if isinstance(failed, int) else UNSET,
+            failed_share=failed if isinstance(failed, Ratio) else UNSET,
+            latency=self.latency or UNSET,
+            percentile=float(self.percentile or _PERCENTILE) if self.latency else UNSET,
+        )
+
+
+class AmplificationText(StrictModel):
+    """An SLO on retry storms: it limits how much the rate of requests to a proxy grows during and after each fault."""
+
+    amplification: Identifier = required_key("The dependency or member whose proxy counts the requests.", examples=["api"])
+    at_most: Annotated[float, Field(ge=1, le=1000)] = required_key(
+        "The highest rate in any second from the first fault on, as a multiple of the rate in the baseline.", examples=[2]
+    )
+    id: Identifier | None = optional_key(
+        "The name of the objective, which must be unique in the scenario. The default combines the objective's type and "
+        "its dependency or member."
+    )
+    informational: bool | None = optional_key(
+        "Measure and report the objective, but do not let it affect the verdict.", Objective.informational
+    )
+
+    def value(self) -> Objective:
+        name, service = self.id or f"amplification-{self.amplification}", self.amplification
+        return build_value(Objective, self, id=name, form="amplification", indicator=service, factor=float(self.at_most))
+
+
 class _InvariantText(StrictModel):
     """The YAML keys that the objectives for a whole run share."""
 
@@ -166,6 +239,8 @@ ObjectiveText = Annotated[
     | Annotated[RecoverText, Tag(TAG_PREFIX + "recover")]
     | Annotated[StayText, Tag(TAG_PREFIX + "stay")]
     | Annotated[AlwaysText, Tag(TAG_PREFIX + "always")]
-    | Annotated[ConsistentText, Tag(TAG_PREFIX + "consistent")],
-    discriminate_by_key("converge", "recover", "stay", "always", "consistent", what="an objective"),
+    | Annotated[ConsistentText, Tag(TAG_PREFIX + "consistent")]
+    | Annotated[ServeText, Tag(TAG_PREFIX + "serve")]
+    | Annotated[AmplificationText, Tag(TAG_PREFIX + "amplification")],
+    discriminate_by_key("converge", "recover", "stay", "always", "consistent", "serve", "amplification", what="an objective"),
 ]

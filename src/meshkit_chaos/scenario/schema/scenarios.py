@@ -103,9 +103,22 @@ class IndicatorText(StrictModel):
         examples=["sum(etcd_server_is_leader)"],
     )
     alert: QueryText | None = optional_key(
-        "The `expr` of a Prometheus alert rule, unchanged, instead of `promql` and `good`. The indicator is bad when the "
-        "expression returns anything, and good when it returns nothing although the series that it reads are present.",
+        "The name of an alert in the file `rules`, or else the `expr` of an alert rule, instead of `promql` and `good`. The "
+        "indicator is bad when the alert fires, and good when it does not although the series that it reads are present.",
         examples=["etcd_server_has_leader == 0"],
+    )
+    rules: Line | None = optional_key(
+        "The Prometheus rule file or `PrometheusRule` resource that has the `alert`, relative to the scenario file.",
+        examples=["monitoring/alerts.yaml"],
+    )
+    labels: dict[str, Line] | None = optional_key(
+        "The labels that select the rule, if `rules` has several alerts of that name.", examples=[{"severity": "critical"}]
+    )
+    pending_for: DurationOrZero | None = optional_key(
+        "How long the `alert` must return a series before it fires. This replaces the `for` of the rule.", alias="for"
+    )
+    keep_firing_for: DurationOrZero | None = optional_key(
+        "How long the `alert` keeps firing after it no longer returns the series. This replaces the rule's value."
     )
     probe: ProbeText | None = optional_key("Measure the indicator by sending a check to each member at a fixed interval.")
     workload: Line | None = optional_key("Measure the operations of this workload, instead of using a query or a probe.")

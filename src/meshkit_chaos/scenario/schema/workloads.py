@@ -9,7 +9,7 @@ from pydantic import Field
 from meshkit_chaos.scenario.schema.checks import ArgumentList, HttpText, TcpText
 from meshkit_chaos.scenario.yaml.field_types import Identifier, Line, PositiveDuration, Text, optional_key, required_key
 from meshkit_chaos.scenario.yaml.strict_model import StrictModel
-from meshkit_chaos.slo.workload import MemberChoice, ModelName, ValueSource, Workload
+from meshkit_chaos.slo.workload import GrpcHealthCheck, MemberChoice, RequestLoad, ValueSource, Workload, WorkloadModel
 
 
 class ValueText(StrictModel):
@@ -56,10 +56,34 @@ class ProgramText(StrictModel):
     )
 
 
-class WorkloadText(StrictModel):
-    """Clients that send operations during the whole run and record their outcomes. Set `operations` or `program`."""
+class GrpcText(StrictModel):
+    """A call of gRPC's standard health check, which succeeds if the status is `SERVING`."""
 
-    model: ModelName = required_key("The consistency model, which determines the operations and the anomalies.")
+    address: Line = required_key(
+        "The address to connect to, as `host:port`. May contain templates.", examples=["${member.host}:${member.port.grpc}"]
+    )
+    service: Annotated[str, Field(max_length=1000)] | None = optional_key(
+        "The service to ask about. The default is the whole server.", GrpcHealthCheck.service, examples=["shop.Orders"]
+    )
+    tls: bool | None = optional_key("Connect with TLS, using the environment's certificates.", GrpcHealthCheck.tls)
+
+
+class WorkloadText(StrictModel):
+    """Clients that send operations during the whole run and record their outcomes.
+
+    With `model: requests`, set `http`, `tcp` or `grpc`. With any other model, set `operations` or `program`.
+    """
+
+    model: WorkloadModel = required_key(
+        "The consistency model, which determines the operations and the anomalies. `requests` is a load, which sends one "
+        "request at a fixed rate and only records the outcomes."
+    )
+    rate: Annotated[int, Field(ge=1, le=10_000)] | None = optional_key(
+        "The number of requests that a load sends each second, in total.", RequestLoad.rate
+    )
+    http: HttpText | None = optional_key("The HTTP request of a load.")
+    tcp: TcpText | None = optional_key("The text that a load exchanges over TCP. It needs `expect`.")
+    grpc: GrpcText | None = optional_key("The gRPC health check of a load.")
     operations: dict[Line, OperationText] | None = optional_key(
         "The request for each operation. Requests can use the templates `${key}`, `${value}`, `${old}` and `${client}`, and "
         "their base64 forms, such as `${key.base64}`."

@@ -132,6 +132,7 @@ def _build_world(text: WorldText, *, shared_series: Mapping[Labels, WorldSeries]
         two_leaders=_build_time_windows(text.two_leaders),
         writes_lost=_build_time_windows(text.writes_lost),
         stale_reads=_build_time_windows(text.stale_reads),
+        retry_storm=_build_time_windows(text.retry_storm),
         vanish=_build_time_windows(text.metrics_vanish),
         not_numbers=_build_time_windows(text.metrics_are_nan),
         frozen=_build_time_windows(text.metrics_freeze),

@@ -32,7 +32,7 @@ from meshkit_chaos.scenario.yaml.suggestions import close_names
 from meshkit_chaos.scenario.yaml.validation import LoadResult, make_load_result, merge_with_yaml_problems
 from meshkit_chaos.scenario.yaml.validation_errors import to_problems, validation_errors
 from meshkit_chaos.slo import promql
-from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE
+from meshkit_chaos.slo.probe import PROBE_SERIES, PROBE_VALUE, WorkloadCheck
 from meshkit_chaos.slo.promql import Labels, label
 
 # Lint of the probe series that a scenario test defines.
@@ -245,6 +245,8 @@ def _required_selectors(scenarios: Sequence[Scenario]) -> Iterator[tuple[promql.
     seen: set[str] = set()
     for scenario in scenarios:
         for indicator in scenario.indicators:
+            if indicator.probe is not None and isinstance(indicator.probe.check, WorkloadCheck):
+                continue  # the simulated workload provides it
             for selector in promql.parse(indicator.query).selectors:
                 scraped = indicator.source == "scrape" and selector.metric and selector.metric not in _BUILT_IN_METRICS
                 if (scraped or selector.metric == PROBE_VALUE) and _format_selector(selector) not in seen:

@@ -123,6 +123,7 @@ class World(Struct, frozen=True, kw_only=True):
     two_leaders: tuple[WorldWindow, ...] = ()
     writes_lost: tuple[WorldWindow, ...] = ()
     stale_reads: tuple[WorldWindow, ...] = ()
+    retry_storm: tuple[WorldWindow, ...] = ()
     token_repeats: bool = False
     vanish: tuple[WorldWindow, ...] = ()
     not_numbers: tuple[WorldWindow, ...] = ()

@@ -291,6 +291,11 @@ class WorldText(StrictModel):
         alias="reads are stale",
         examples=[{"from": "5s", "for": "1s"}],
     )
+    retry_storm: Windows | None = optional_key(
+        "Periods in which every proxy gets 10,000 times its usual requests.",
+        alias="retry storm",
+        examples=[{"from": "0s", "for": "2s"}],
+    )
     token_repeats: bool | None = optional_key(
         "Give every holder of a workload's lock the same fencing token.", World.token_repeats, alias="token repeats"
     )

@@ -146,6 +146,13 @@ def _parse_share(value: Any) -> Ratio:
     return _parse_share_string(value)
 
 
+def _parse_count_or_share(value: Any) -> int | Ratio:
+    """Parse a whole number as a count, and anything else as a share."""
+    if type(value) is int and value < 0:
+        raise _validation_error("quantity", f"{value} is negative; expected a number such as 3, or a share such as 1%")
+    return value if type(value) is int else _parse_share(value)
+
+
 def _parse_positive_share(value: Any) -> Ratio:
     """Parse a YAML share such as ``5%`` or ``0.05``, and reject zero."""
     share = _parse_share(value)
@@ -251,6 +258,11 @@ DurationOrZero = Annotated[
     Duration, PlainValidator(_parse_duration), json_schema_type("duration", type="string", pattern=_DURATION_PATTERN)
 ]
 Share = Annotated[Ratio, PlainValidator(_parse_share), json_schema_type("share", **_SHARE_SCHEMA)]
+CountOrShare = Annotated[
+    int | Ratio,
+    PlainValidator(_parse_count_or_share),
+    json_schema_type("count or share", anyOf=[{"type": "integer", "minimum": 0}, _SHARE_SCHEMA]),
+]
 PositiveShare = Annotated[Ratio, PlainValidator(_parse_positive_share), json_schema_type("share", **_SHARE_SCHEMA)]
 DiskSize = Annotated[
     int, PlainValidator(_parse_disk_size), json_schema_type("size", type="string", pattern=r"^[0-9]+(\.[0-9]+)?(b|kb|mb|gb)$")

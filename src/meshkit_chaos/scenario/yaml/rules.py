@@ -339,6 +339,11 @@ _TABLE: Final = (
         "limit, a run whose outage lasts until then is inconclusive.",
         bad="hold: 2s  # with {converge: one-leader, within: 5s}", good="hold: 6s",
     ),
+    Rule(
+        id="MC149", name="alert-rule",
+        reason="With `rules`, an indicator's `alert` must name exactly one alert of a readable Prometheus rule file.",
+        bad="{rules: alerts.yaml, alert: NoLaeder}", good="{rules: alerts.yaml, alert: NoLeader}",
+    ),
     *OTHER_FILE_RULES,
 )  # fmt: skip
 

@@ -32,7 +32,7 @@ def decode_yaml_text(data: bytes, *, path: str) -> str | Problem:
     """Decode a YAML file, or return its first encoding or size problem, after which nothing can be trusted."""
     if len(data) > MAX_FILE_BYTES:
         line, column = _position_after(data[:MAX_FILE_BYTES].decode("utf-8", "replace"))
-        message = f"the file has {len(data):,} bytes, but the limit is {MAX_FILE_BYTES:,}"
+        message = f"the file is larger than the limit of {MAX_FILE_BYTES:,} bytes"
         hint = "split the scenarios over several files"
         return Problem(path=path, line=line, column=column, rule="MC004", message=message, hint=hint)
     data = as_utf8(data)

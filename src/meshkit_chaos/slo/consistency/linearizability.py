@@ -15,14 +15,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from meshkit_chaos.slo.consistency.operations import NEVER, Operation, hashable
 
 DEFAULT_BUDGET: Final = 2_000_000
 _NONE: Final = -1
-_EMPTY: Final = 0
-"""The number of the register's initial value, null."""
+_INITIAL: Final = 0
+"""The number of the register's initial value."""
 
 
 @dataclass(slots=True)
@@ -48,9 +48,9 @@ The two sets are bit masks.
 """
 
 
-def is_linearizable(operations: Sequence[Operation], budget: SearchBudget) -> bool | None:
+def is_linearizable(operations: Sequence[Operation], budget: SearchBudget, initial: Any = None) -> bool | None:
     """Return whether the history of one register is linearizable, or None if the budget ran out."""
-    return search_order(operations, budget).is_linearizable
+    return search_order(operations, budget, initial).is_linearizable
 
 
 class SearchResult(NamedTuple):
@@ -64,14 +64,14 @@ class SearchResult(NamedTuple):
     awaited: int
 
 
-def search_order(operations: Sequence[Operation], budget: SearchBudget) -> SearchResult:
-    search = _Search(_number_values(operations))
+def search_order(operations: Sequence[Operation], budget: SearchBudget, initial: Any) -> SearchResult:
+    search = _Search(_number_values(operations, initial))
     return SearchResult(search.run(budget), search.furthest, search.awaited)
 
 
-def _number_values(operations: Sequence[Operation]) -> list[_Step]:
+def _number_values(operations: Sequence[Operation], initial: Any) -> list[_Step]:
     """Convert the operations that may have had an effect or observed a value."""
-    numbers: dict[Hashable, int] = {None: _EMPTY}
+    numbers: dict[Hashable, int] = {hashable(initial): _INITIAL}
     steps = []
     for one in operations:
         if one.outcome == "fail" or (one.outcome == "unknown" and one.f == "read"):
@@ -96,7 +96,7 @@ class _Search:
         useful = sorted(step for step in steps if step.end == NEVER and step.writes in self._observed)
         for number, step in enumerate(useful):
             self._unknown.setdefault(step.writes, {}).setdefault(step.needs, []).append((step.start, number))
-        writers = Counter(step.writes for step in steps) + Counter([_EMPTY])
+        writers = Counter(step.writes for step in steps) + Counter([_INITIAL])
         self._restorable = {value for value in self._unknown if writers[value] > 1}
         self._readers: dict[int, list[int]] = {}
         """For each value that is written only once, the acknowledged steps that observe it."""
@@ -110,7 +110,7 @@ class _Search:
     def run(self, budget: SearchBudget) -> bool | None:
         """Search until an order is found, none is left, or the budget runs out."""
         visited: dict[tuple[int, int, int], list[int]] = {}
-        stack: list[_State] = [(0, 0, _EMPTY, 0)]
+        stack: list[_State] = [(0, 0, _INITIAL, 0)]
         while stack:
             first, done, value, used = stack.pop()
             first, done = self._apply_reads(first, done, value)

@@ -113,7 +113,22 @@ def _find_overlaps(holds: Sequence[_Hold]) -> Iterator[Anomaly]:
             pairs.append((longest[earlier - 1], hold))
     if pairs:
         witness = in_order(one for hold in pairs[0] for one in (hold.first, hold.last) if one is not None)
-        yield Anomaly(kind="two-holders", affected=tuple(later.first for _, later in pairs), witness=witness)
+        holder, intruder = (_name_holder(hold.first) for hold in pairs[0])
+        example = f"{intruder} got the lock while {holder} held it"
+        yield Anomaly(kind="two-holders", affected=tuple(later.first for _, later in pairs), witness=witness, example=example)
+
+
+def _name_holder(grant: Operation) -> str:
+    """Return the member that made a claim, or the client that acquired the lock."""
+    return grant.source if grant.f == "claim" else f"process {grant.process}"
+
+
+def _build_token_anomaly(pairs: Sequence[tuple[Operation, Operation]]) -> Anomaly:
+    """Return the anomaly for pairs of grants, of which the second should have had the higher token."""
+    earlier, wrong = pairs[0]
+    example = f"{_name_holder(wrong)} had the token {wrong.value} after {_name_holder(earlier)} had {earlier.value}"
+    affected = tuple(later for _, later in pairs)
+    return Anomaly(kind="token-not-increased", affected=affected, witness=in_order(pairs[0]), example=example)
 
 
 def _ending_later(one: _Hold, other: _Hold) -> _Hold:
@@ -136,7 +151,7 @@ def _find_stale_tokens(beginnings: Sequence[Operation]) -> Iterator[Anomaly]:
         elif one.f == "acquire" or highest.end < one.start:
             pairs.append((highest, one))
     if pairs:
-        yield Anomaly(kind="token-not-increased", affected=tuple(later for _, later in pairs), witness=in_order(pairs[0]))
+        yield _build_token_anomaly(pairs)
 
 
 def _find_outdated_claims(holds: Sequence[_Hold]) -> Iterator[Anomaly]:
@@ -154,4 +169,4 @@ def _find_outdated_claims(holds: Sequence[_Hold]) -> Iterator[Anomaly]:
         if (earlier := bisect_left(ends, claim.start)) and highest[earlier - 1].value > claim.value:
             pairs.append((highest[earlier - 1], claim))
     if pairs:
-        yield Anomaly(kind="token-not-increased", affected=tuple(later for _, later in pairs), witness=in_order(pairs[0]))
+        yield _build_token_anomaly(pairs)

@@ -37,17 +37,32 @@ class Operation(Struct, gc=False):
     end_ns: int | None = None
     member: str | None = None
 
+    @property
+    def source(self) -> str:
+        """Who gave the outcome, for messages: the member if the history names it, and otherwise the client."""
+        return self.member or f"process {self.process}"
+
 
 class Anomaly(Struct, frozen=True, kw_only=True):
     """All violations of one kind. ``witness`` has a few operations that prove one, and ``affected`` one for each violation.
 
     If only the number of violations is certain, ``suspects`` has the larger set of operations from which they come.
+    ``example`` says in a clause what is wrong with the witness.
     """
 
     kind: AnomalyKind
     affected: tuple[Operation, ...]
     witness: tuple[Operation, ...]
     suspects: tuple[Operation, ...] = ()
+    example: str = ""
+
+    def blame(self, operation: Operation) -> str:
+        """Return what is wrong with an operation of the witness, or an empty string if it only completes the proof."""
+        if all(operation.start != other.start for other in self.suspects or self.affected):
+            return ""
+        if self.kind == "lost":
+            return "possibly lost" if self.suspects else "lost"
+        return {"duplicated": "duplicate", "reordered": "out of order"}.get(self.kind, "wrong") if self.example else ""
 
 
 class KeyResult(Struct, frozen=True):

@@ -15,6 +15,7 @@ from meshkit_chaos.slo.consistency.operations import (
     KeyResult,
     Operation,
     first_and_last,
+    format_value,
     hashable,
     in_order,
 )
@@ -86,7 +87,8 @@ def _find_other_orders(operations: Sequence[Operation], sent: _Sent, delivered: 
                 same = one.operation is later.operation
                 proof = (structs.replace(one.operation, value=[later.value, one.value]),) if same else (later.shown, one.shown)
                 witness = in_order((structs.replace(read, value=[one.value, later.value]), *proof))
-                yield Anomaly(kind="reordered", affected=(read,) * len(swapped), witness=witness)
+                example = _describe_order(read, one.value, later.value)
+                yield Anomaly(kind="reordered", affected=(read,) * len(swapped), witness=witness, example=example)
         previous = shown
 
 
@@ -141,19 +143,28 @@ def _find_lost(operations: Sequence[Operation], sent: _Sent, received: _Received
     )
 
 
+def _describe_order(operation: Operation, early: object, late: object) -> str:
+    return f"{operation.source} returned {format_value(early)} before {format_value(late)}"
+
+
 def _find_surplus(sent: _Sent, received: _Received) -> Iterator[Anomaly]:
     """Find the messages that were delivered before anybody sent them, or more often than they were sent."""
     proofs: dict[AnomalyKind, list[list[Operation]]] = {"unexpected": [], "duplicated": []}
+    examples: dict[AnomalyKind, str] = {}
     for value, deliveries in received.items():
         sends = sent.get(value, [])
         for number, delivery in enumerate(sorted(deliveries, key=lambda one: one.operation.end)):
             if number >= len(sends) or sends[number].start > delivery.operation.end:
                 proof = [*sends[:3], *(one.shown for one in deliveries[:3]), delivery.shown]
-                proofs["duplicated" if number else "unexpected"].append(proof)
+                kind: AnomalyKind = "duplicated" if number else "unexpected"
+                proofs[kind].append(proof)
+                again = " again" if number else ""
+                examples.setdefault(kind, f"{delivery.operation.source} returned {format_value(delivery.value)}{again}")
                 break
     for kind, found in proofs.items():
         if found:
-            yield Anomaly(kind=kind, affected=tuple(proof[-1] for proof in found), witness=in_order(found[0]))
+            affected = tuple(proof[-1] for proof in found)
+            yield Anomaly(kind=kind, affected=affected, witness=in_order(found[0]), example=examples[kind])
 
 
 def _find_reordered(sent: _Sent, received: _Received) -> Iterator[Anomaly]:
@@ -176,6 +187,7 @@ def _find_reordered(sent: _Sent, received: _Received) -> Iterator[Anomaly]:
     latest_in: dict[int, tuple[Operation, _Delivery]] = {}  # by the start of the drain
     affected: list[Operation] = []
     witness: tuple[Operation, ...] = ()
+    example = ""
     for send, delivery in messages:
         while upcoming is not None and upcoming[0].end < send.start:
             start = upcoming[1].operation.start
@@ -188,8 +200,10 @@ def _find_reordered(sent: _Sent, received: _Received) -> Iterator[Anomaly]:
         if latest is not None and latest[1].operation.start > earliest_end.get(hashable(send.value), delivery.operation.end):
             affected.append(send)
             witness = witness or in_order((latest[0], send, delivery.shown, latest[1].shown))
+            example = example or _describe_order(delivery.operation, delivery.value, latest[1].value)
         elif same is not None and same[1].position > delivery.position:
             affected.append(send)
             witness = witness or (same[0], send, structs.replace(delivery.operation, value=[delivery.value, same[1].value]))
+            example = example or _describe_order(delivery.operation, delivery.value, same[1].value)
     if affected:
-        yield Anomaly(kind="reordered", affected=tuple(affected), witness=witness)
+        yield Anomaly(kind="reordered", affected=tuple(affected), witness=witness, example=example)

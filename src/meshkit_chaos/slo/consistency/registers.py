@@ -4,58 +4,87 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import Final
+from itertools import islice
+from typing import Any, Final
 
 from msgspec import structs
 
 from meshkit_chaos.slo.consistency.linearizability import SearchBudget, SearchResult, is_linearizable, search_order
-from meshkit_chaos.slo.consistency.operations import MAX_WITNESS, NEVER, Anomaly, KeyResult, Operation, hashable, in_order
+from meshkit_chaos.slo.consistency.operations import (
+    MAX_WITNESS,
+    NEVER,
+    Anomaly,
+    KeyResult,
+    Operation,
+    format_value,
+    hashable,
+    in_order,
+)
 
 _WITNESS_BUDGET: Final = 20_000
 """The number of operations and states that the search for a smaller proof may visit, besides a few for each operation."""
 _NEARBY: Final = 64
 
 
-def check_register(operations: Sequence[Operation], *, budget: int, witness: bool, minimise: bool = True) -> KeyResult:
-    """Check the history of one register, visiting at most ``budget`` states.
+def check_register(
+    operations: Sequence[Operation], *, budget: int, witness: bool, minimise: bool = True, initial: Any = None
+) -> KeyResult:
+    """Check the history of one register that starts as ``initial``, visiting at most ``budget`` states.
 
     With ``witness``, also find the first operation that makes it impossible, and with ``minimise`` a small proof of that.
     """
-    found = search_order(operations, SearchBudget(budget))
-    linearizable = found.is_linearizable
-    if linearizable is None and (impossible := _find_read_of_unwritten_value(operations)):
-        return KeyResult((Anomaly(kind="not-linearizable", affected=(impossible,), witness=(impossible,) if witness else ()),))
-    if linearizable is None:
-        return KeyResult(doubt=f"the search was stopped after {budget:,} states")
-    if linearizable:
+    found = search_order(operations, SearchBudget(budget), initial)
+    if found.is_linearizable:
         return KeyResult()
-    proof = _find_witness(operations, found, budget, minimise=minimise) if witness else ()
+    history, searching = _History(operations, initial), SearchBudget(budget + 32 * len(operations))
+    proof: tuple[Operation, ...] = ()
+    if found.is_linearizable is None:
+        reads = (operation for operation in operations if (operation.f, operation.outcome) == ("read", "ok"))
+        if not (proof := tuple(islice(filter(history.observes_unwritten, reads), 1))):  # an anomaly in any order
+            return KeyResult(doubt=f"the search was stopped after {budget:,} states")
+    elif witness:
+        proof = _find_witness(operations, history, found, searching, minimise=minimise)
     last = max((one for one in proof or operations if one.outcome == "ok"), key=lambda one: one.end)
-    return KeyResult((Anomaly(kind="not-linearizable", affected=(last,), witness=proof),))
+    is_certain = proof and searching.left >= 0  # a search that was cut short may blame a later operation
+    example = _explain(last, proof, history) if is_certain else ""
+    return KeyResult((Anomaly(kind="not-linearizable", affected=(last,), witness=proof if witness else (), example=example),))
 
 
-def _find_read_of_unwritten_value(operations: Sequence[Operation]) -> Operation | None:
-    """Return the first read of a value that no operation can have written. It is an anomaly in any order."""
-    writes = (operation for operation in operations if operation.f != "read" and operation.outcome != "fail")
-    written = {None, *(hashable(write.value[1] if write.f == "cas" else write.value) for write in writes)}
-    return next(
-        (
-            operation
-            for operation in operations
-            if (operation.f, operation.outcome) == ("read", "ok") and hashable(operation.value) not in written
-        ),
-        None,
-    )
+def _explain(wrong: Operation, proof: Sequence[Operation], history: _History) -> str:
+    """Say what the first impossible operation observed, and which operation of the proof contradicts that."""
+    seen = _observed_value(wrong)
+    claim = f"{wrong.source} {'accepted a compare-and-set from' if wrong.f == 'cas' else 'returned'} {format_value(seen)}"
+    if history.observes_unwritten(wrong):
+        return f"{claim}, which no client had written successfully"
+    earlier = (other for other in proof if other.end < wrong.start and hashable(_value_after(other)) != hashable(seen))
+    if newer := max(earlier, key=lambda operation: operation.end, default=None):
+        return f"{claim} after {format_value(_value_after(newer))} was {'read' if newer.f == 'read' else 'acknowledged'}"
+    return f"{claim}, which fits no order of the concurrent operations"
+
+
+def _observed_value(operation: Operation) -> Any:
+    return operation.value[0] if operation.f == "cas" else operation.value
+
+
+def _value_after(operation: Operation) -> Any:
+    return operation.value[1] if operation.f == "cas" else operation.value
 
 
 class _History:
     """A history in which the outcomes of all but some operations can be treated as unknown."""
 
-    def __init__(self, operations: Sequence[Operation]) -> None:
+    def __init__(self, operations: Sequence[Operation], initial: Any) -> None:
+        self._initial = initial
         self._writers: dict[Hashable, list[Operation]] = {}
         for write in operations:
             if write.f != "read" and write.outcome != "fail":
-                self._writers.setdefault(hashable(write.value[1] if write.f == "cas" else write.value), []).append(write)
+                self._writers.setdefault(hashable(_value_after(write)), []).append(write)
+
+    def observes_unwritten(self, operation: Operation) -> bool:
+        """Return whether a read or a compare-and-set saw a value that nothing can have written by then."""
+        value = hashable(_observed_value(operation))
+        writers = (write for write in self._writers.get(value, ()) if write is not operation)
+        return value != hashable(self._initial) and not any(write.start < operation.end for write in writers)
 
     def find_writers(self, kept: Sequence[Operation]) -> list[Operation]:
         """Return the other operations that can have written what these observe, also through compare-and-sets."""
@@ -73,24 +102,22 @@ class _History:
         """Return whether these acknowledged operations cannot be ordered, even if the outcomes of all others are unknown."""
         weakened = [*kept, *map(_as_unknown, self.find_writers(kept))]
         budget.left -= len(weakened)
-        return is_linearizable(weakened, budget) is False
+        return is_linearizable(weakened, budget, self._initial) is False
 
 
 def _observed_values(operations: Iterable[Operation]) -> set[Hashable]:
     observers = (operation for operation in operations if operation.f != "write")
-    return {hashable(observer.value[0] if observer.f == "cas" else observer.value) for observer in observers}
+    return {hashable(_observed_value(observer)) for observer in observers}
 
 
 def _find_witness(
-    operations: Sequence[Operation], found: SearchResult, budget: int, *, minimise: bool
+    operations: Sequence[Operation], history: _History, found: SearchResult, searching: SearchBudget, *, minimise: bool
 ) -> tuple[Operation, ...]:
     """Return a few acknowledged operations that cannot be ordered, even if the outcomes of all others are unknown.
 
     The last one to end is the first that makes the history impossible. Only the latest are kept if there are too many.
     """
-    history = _History(operations)
     acknowledged = sorted((operation for operation in operations if operation.outcome == "ok"), key=lambda one: one.end)
-    searching = SearchBudget(budget + 32 * len(operations))
     count = _find_first_impossible(
         found, len(acknowledged), lambda count: history.is_violation(acknowledged[:count], searching)
     )

@@ -6,9 +6,9 @@ from bisect import bisect_left
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Final, Literal, assert_never
+from typing import Any, Final, Literal, assert_never
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from meshkit_chaos.slo.consistency.linearizability import DEFAULT_BUDGET
 from meshkit_chaos.slo.consistency.locks import check_lock
@@ -115,6 +115,7 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
                 ("at least " if anomaly.suspects else "")
                 + _describe_anomaly(anomaly.kind, len(anomaly.affected), total)
                 + when(anomaly.affected[:1] if anomaly.kind == "not-linearizable" else anomaly.suspects or anomaly.affected)
+                + (anomaly.example and f": {'for example, ' * (len(anomaly.affected) > 1)}{anomaly.example}")
                 for anomaly in self.anomalies
             )
         alone = self.model == "lock" and self.processes == 1
@@ -123,11 +124,17 @@ class HistoryResult(Struct, frozen=True, kw_only=True):
 
 
 def check_history(
-    operations: Sequence[Operation], model: ModelName, *, budget: int = DEFAULT_BUDGET, witness: bool = True
+    operations: Sequence[Operation],
+    model: ModelName,
+    *,
+    budget: int = DEFAULT_BUDGET,
+    witness: bool = True,
+    initial: Any = None,
 ) -> HistoryResult:
     """Check operations, in the order of their invocation, against a model. Each key is checked separately.
 
-    ``budget`` limits the search for each register. Without ``witness``, no proof is searched for a register's anomaly.
+    ``budget`` limits the search for each register, and ``initial`` is its first value. Without ``witness``, no proof is
+    searched for a register's anomaly.
     """
     by_key: dict[Hashable, list[Operation]] = {}
     for operation in operations:
@@ -135,7 +142,7 @@ def check_history(
     results: list[KeyResult] = []
     minimise = True  # only the first proof is shown
     for of_key in by_key.values():
-        results.append(_check_key(of_key, model, budget=budget, witness=witness, minimise=minimise))
+        results.append(_check_key(of_key, model, budget=budget, witness=witness, minimise=minimise, initial=initial))
         minimise = minimise and not results[-1].anomalies
     rules = MODELS[model]
     acknowledged = sum(one.outcome == "ok" and one.f in rules.evidence for one in operations)
@@ -202,12 +209,14 @@ def _is_acknowledged_insertion(operation: Operation) -> bool:
     return operation.outcome == "ok" and operation.f in ("add", "enqueue")
 
 
-def _check_key(operations: Sequence[Operation], model: ModelName, *, budget: int, witness: bool, minimise: bool) -> KeyResult:
+def _check_key(
+    operations: Sequence[Operation], model: ModelName, *, budget: int, witness: bool, minimise: bool, initial: Any
+) -> KeyResult:
     match model:
         case "set":
             return check_set(operations)
         case "register":
-            return check_register(operations, budget=budget, witness=witness, minimise=minimise)
+            return check_register(operations, budget=budget, witness=witness, minimise=minimise, initial=initial)
         case "queue":
             return check_queue(operations)
         case "lock":
@@ -232,11 +241,11 @@ def _merge_by_kind(anomalies: Iterable[Anomaly]) -> Iterator[Anomaly]:
     by_kind: dict[AnomalyKind, list[Anomaly]] = {}
     for anomaly in anomalies:
         by_kind.setdefault(anomaly.kind, []).append(anomaly)
-    for kind, alike in by_kind.items():
+    for alike in by_kind.values():
         affected = sorted((one for anomaly in alike for one in anomaly.affected), key=lambda one: one.start)
         suspects = tuple(one for anomaly in alike for one in anomaly.suspects or anomaly.affected)
         uncertain = len(suspects) > len(affected)
-        yield Anomaly(kind=kind, affected=tuple(affected), witness=alike[0].witness, suspects=suspects if uncertain else ())
+        yield structs.replace(alike[0], affected=tuple(affected), suspects=suspects if uncertain else ())
 
 
 def _describe_anomaly(kind: AnomalyKind, count: int, total: str) -> str:
@@ -252,7 +261,7 @@ def _describe_anomaly(kind: AnomalyKind, count: int, total: str) -> str:
         case "reordered":
             return f"{count:,} message{s} {were} delivered before an earlier one"
         case "not-linearizable":
-            return f"{count:,} register{s} returned at least one stale or impossible value (not linearizable)"
+            return f"{count:,} register{s} {were} not linearizable"
         case "two-holders":
             return f"the lock had two holders at once, {count:,} time{s}"
         case "token-not-increased":

@@ -13,6 +13,7 @@ from meshkit_chaos.slo.consistency.operations import (
     KeyResult,
     Operation,
     first_and_last,
+    format_value,
     hashable,
     in_order,
 )
@@ -85,8 +86,10 @@ def _find_unexpected(adds: Sequence[Operation], reads: Sequence[Operation]) -> t
     if not found:
         return ()
     value, read = next(iter(found.items()))
+    shown = next(item for item in read.value if hashable(item) == value)
     attempts = [add for add in adds if hashable(add.value) == value][:3]
-    return (Anomaly(kind="unexpected", affected=tuple(found.values()), witness=in_order((*attempts, read))),)
+    example = f"{read.source} returned {format_value(shown)}"
+    return (Anomaly(kind="unexpected", affected=tuple(found.values()), witness=in_order((*attempts, read)), example=example),)
 
 
 def read_of(read: Operation, value: object) -> Operation:

@@ -237,7 +237,7 @@ class _Evaluation:
             case Binary():
                 return scalar_operation(node.op, self.number(node.left, at_ns), self.number(node.right, at_ns))
             case Call(function="time"):
-                return self._settings.unix_seconds(at_ns)
+                return self._settings.unix_seconds(min(at_ns, self._settings.frozen_at_ns or at_ns))
             case Call(function="scalar"):
                 found = self.eval_vector(node.args[0], at_ns)
                 return found[0].value if len(found) == 1 else math.nan
@@ -429,6 +429,8 @@ class _Evaluation:
         first = start + -(start + epoch) % step
         if first == start and not self._settings.closed:
             first += step
+        if (since := self._settings.since_ns) is not None:
+            first = max(first, since + -(since + epoch) % step)
         for time in range(self._next_step.get(id(node), first), first, step):
             self.eval_vector(node.body, time)  # unused, but Prometheus reports errors at this step
             self._charge_samples(1)

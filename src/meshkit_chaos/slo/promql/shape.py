@@ -46,6 +46,27 @@ def _node_lookback_ns(node: Node, settings: EvaluationSettings) -> int:
             return inner
 
 
+def blind_time_ns(query: Query, settings: EvaluationSettings) -> int:
+    """Return how long a change must last for a query to be certain to see it, because of subquery steps and offsets."""
+
+    def blind(node: Node) -> int | None:
+        if isinstance(node, Selector):
+            return max(node.offset_ns, 0)
+        inner = [time for time in map(blind, children(node)) if time is not None]
+        if not inner:
+            return None
+        if isinstance(node, Subquery):
+            return inner[0] + max(node.offset_ns, 0) + (node.step_ns or settings.subquery_step_ns)
+        # `a or b` fires for either side, but a comparison with the past sees a change at once.
+        return max(inner) if any(isinstance(part, Subquery) for part in walk(node)) or _is_union(node) else min(inner)
+
+    return blind(query.root) or 0
+
+
+def _is_union(node: Node) -> bool:
+    return isinstance(node, Binary) and node.op == "or"
+
+
 def describe_filtering_comparison(query: Query) -> str | None:
     """Return a warning if the query's outermost comparison lacks ``bool``, and None otherwise.
 

@@ -25,6 +25,10 @@ class EvaluationSettings(Struct, frozen=True, kw_only=True):
     lookback_ns: int = 300 * _NS_PER_SECOND
     subquery_step_ns: int = 60 * _NS_PER_SECOND
     epoch_ns: int = 0
+    since_ns: int | None = None
+    """When sampling began. A subquery has no earlier steps, at which ``absent()`` or ``vector()`` would make up values."""
+    frozen_at_ns: int | None = None
+    """What ``time()`` returns, if not the time of the evaluation."""
 
     def __post_init__(self) -> None:
         """Raise ValueError if the lookback or subquery step is not positive, or ``range_boundaries`` is unknown."""

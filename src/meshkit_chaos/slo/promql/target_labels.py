@@ -7,6 +7,8 @@ when a query is evaluated, so it also applies to existing records.
 
 from __future__ import annotations
 
+import math
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Struct
@@ -20,6 +22,20 @@ MEMBER: Final = "member"
 EXPORTED_MEMBER: Final = "exported_member"
 RECORDED_LABELS: Final = frozenset({MEMBER, EXPORTED_MEMBER})
 """The labels whose values in the record differ from those in a Prometheus."""
+
+
+NUMERIC_LABELS: Final = frozenset({"le", "quantile"})
+"""Prometheus 3 stores ``le="1"`` as ``le="1.0"``, so a query may have either."""
+
+
+def spell_number(value: str, *, also: str) -> set[str]:
+    """Return the usual spellings of a numeric label value, and ``also`` if that is the same number."""
+    spellings = {value}
+    with suppress(ValueError):
+        number = float(value)
+        spellings |= {repr(number), repr(number).removesuffix(".0")} if math.isfinite(number) else set()
+        spellings |= {also} if float(also) == number else set()
+    return spellings
 
 
 class ScrapeConfig(Struct, frozen=True, kw_only=True):
@@ -55,7 +71,10 @@ class LabelView:
 
         A label may have several equivalent values. A positive matcher needs one of them to pass, and a negative matcher all.
         """
-        verdicts = map(matcher.matches, self.matchable_values(stored, matcher.name))
+        values = self.matchable_values(stored, matcher.name)
+        if matcher.name in NUMERIC_LABELS:
+            values = tuple(spelling for value in values for spelling in spell_number(value, also=matcher.value))
+        verdicts = map(matcher.matches, values)
         return any(verdicts) if matcher.op in {"=", "=~"} else all(verdicts)
 
     def selects(self, selector: Selector, stored: Labels) -> bool:

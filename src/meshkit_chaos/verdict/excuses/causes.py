@@ -102,7 +102,7 @@ def _collect_causes(record: Record) -> Iterator[Cause]:
         if problem.delays is not UNSET:
             yield Cause.lasting(*problem.delays, f"of the delay of {problem.where}")
     yield from _find_load(record)
-    yield from find_overruns(record)
+    yield from (replace(cause, kind="overrun") for cause in find_overruns(record))
     yield from (*find_unlifted_faults(record), *find_outside_changes(record), *find_replacements(record))
 
 

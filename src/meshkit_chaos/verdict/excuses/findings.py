@@ -111,7 +111,7 @@ def excuse_outages(result: Finding, record: Record, objective: Objective, indica
         variants.append({point.tick for point in points if _overlapping(used, point.start, point.end)})
     if not lost or any(evaluate(with_excused_samples(record, ticks)).verdict == "fail" for ticks in variants):
         return result
-    return _excuse(result, used, lost)
+    return excuse(result, used, lost)
 
 
 def excuse_split_outage(result: Finding, record: Record, indicator: Indicator) -> Finding:
@@ -133,7 +133,7 @@ def excuse_expired_wait(result: Finding, causes: Iterable[Cause], *, since: int,
     """Excuse a failure to become healthy between two monotonic times, if a notable share of that time was lost."""
     during = _with_one_election(causes, since, until)
     lost = lost_time(during, since, until)
-    return _excuse(result, during, lost) if result.verdict == "fail" and lost > _HARMLESS_SHARE * (until - since) else result
+    return excuse(result, during, lost) if result.verdict == "fail" and lost > _HARMLESS_SHARE * (until - since) else result
 
 
 def excuse_anomalies(result: Finding, record: Record, evaluate: Evaluate) -> Finding:
@@ -141,7 +141,7 @@ def excuse_anomalies(result: Finding, record: Record, evaluate: Evaluate) -> Fin
     erasures = find_replacements(record, only_erasing=True) if result.verdict == "fail" else ()
     if not erasures or evaluate(cut_at(record, erasures[0].start)).verdict == "fail":
         return result
-    return _excuse(result, erasures[:1], erasures[0].cost)
+    return excuse(result, erasures[:1], erasures[0].cost)
 
 
 def lost_time(causes: Sequence[Cause], since: int, until: int) -> int:
@@ -192,7 +192,7 @@ def _find_outages(points: Sequence[IndicatorPoint], splits: Sequence[int]) -> It
             yield max(min(since, bad[0].start), split), bad
 
 
-def _excuse(result: Finding, causes: Sequence[Cause], lost: int) -> Finding:
+def excuse(result: Finding, causes: Sequence[Cause], lost: int) -> Finding:
     """Return the failed finding as inconclusive, with its measurement unchanged."""
     reasons = format_list(dict.fromkeys(cause.reason for cause in causes))
     return structs.replace(

@@ -5,10 +5,10 @@ every round. A round is also unknown if one member's series is NaN, or has disap
 """
 
 from meshkit_chaos.verdict.indicators.journal_facts import JournalFacts
+from meshkit_chaos.verdict.indicators.points import IndicatorPoint
 from meshkit_chaos.verdict.indicators.sources import SCRAPE, describe_unrecorded, primary_source, probes_by_name
 from meshkit_chaos.verdict.indicators.tracker import (
     RELAPSE_FACTOR,
-    IndicatorPoint,
     IndicatorTracker,
     RoundStorage,
     is_unstable,

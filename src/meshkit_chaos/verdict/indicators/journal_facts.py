@@ -67,11 +67,14 @@ class JournalFacts:
         if update_fault_windows(self._windows, entry):
             self.windows = tuple(self._windows.values())
 
-    def settings(self, source: str) -> EvaluationSettings:
-        """Return the PromQL settings of a source's server. Direct scrapes are evaluated as in Prometheus 3."""
+    def settings(self, source: str, first_tick: int | None = None) -> EvaluationSettings:
+        """Return the PromQL settings of a source's server. Direct scrapes are evaluated as in Prometheus 3.
+
+        ``first_tick`` is when the first round was due. Only a server knows the time before that.
+        """
         described = self._described.get(source)
         if described is None:
-            return EvaluationSettings(epoch_ns=self._epoch)
+            return EvaluationSettings(epoch_ns=self._epoch, since_ns=first_tick)
         return EvaluationSettings(range_boundaries=described.range_boundaries, epoch_ns=self._epoch + described.offset)
 
     def server_interval(self, source: str) -> int | None:

@@ -10,7 +10,7 @@ from typing import Final
 from msgspec import Struct
 
 from meshkit_chaos.slo import Goodness, Indicator
-from meshkit_chaos.slo.promql import EvaluationError, Evaluator, NoData, Sample, Selector, Storage, format_labels
+from meshkit_chaos.slo.promql import EvaluationError, Evaluator, Labels, NoData, Sample, Selector, Storage, format_labels
 from meshkit_chaos.slo.promql.empty_results import (
     ABSENCE_TESTS,
     explain_empty,
@@ -34,6 +34,7 @@ class Assessment(Struct, frozen=True):
     state: Goodness
     value: float | None = None
     reason: str = ""
+    series: frozenset[Labels] = frozenset()
 
 
 class Assessor:
@@ -73,11 +74,10 @@ class Assessor:
         """Assess an alert: bad if it fires, unknown if missing data or NaN could keep it from firing, and otherwise good."""
         evaluator = self._evaluator
         if firing := evaluator.part(evaluator.query.root, storage, at_ns, corrections):
-            return Assessment(
-                "bad", float(len(firing)), _describe_firing_alert(firing) + self._describe_unmatched_selector(storage, at_ns)
-            )
+            reason = _describe_firing_alert(firing) + self._describe_unmatched_selector(storage, at_ns)
+            return Assessment("bad", float(len(firing)), reason, frozenset(sample.labels for sample in firing))
         gaps = self._explain_missing_data(storage, at_ns, corrections)
-        if gaps and not (self._skip and self._has_partial_data(storage, at_ns, corrections)):
+        if gaps and not self._has_enough_data(storage, at_ns, corrections):
             return Assessment("unknown", reason=f"the alert cannot fire: {gaps[0]}")
         if not self._skip and (nan := self._describe_nan_input(storage, at_ns)):
             return Assessment("unknown", reason=nan)
@@ -88,8 +88,11 @@ class Assessor:
         causes = (explain_empty(self._evaluator, part, storage, at_ns, corrections) for part in self._measurements)
         return list(filter(None, causes))
 
-    def _has_partial_data(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> bool:
-        """Return whether some of the query's selectors match no current series, while all the others have enough samples."""
+    def _has_enough_data(self, storage: Storage, at_ns: int, corrections: Corrections | None) -> bool:
+        """Return whether only selectors that may match nothing do so, while all the others have enough samples.
+
+        A selector may if its labels have only moved on, like ``role="leader"``. With ``missing: skip``, all but one may.
+        """
         evaluator = self._evaluator
         absent = {
             selector
@@ -105,7 +108,18 @@ class Assessor:
             call for call in calls if isinstance(series_argument(call), Selector) and series_argument(call) not in absent
         )
         enough = all(evaluator.part(call, storage, at_ns, corrections) for call in present)
-        return enough and 0 < len(absent) < len(evaluator.selections)
+        may_skip = self._skip and len(absent) < len(evaluator.selections)
+        return enough and bool(absent) and (may_skip or all(self._has_moved_on(one, storage, at_ns) for one in absent))
+
+    def _has_moved_on(self, selector: Selector, storage: Storage, at_ns: int) -> bool:
+        """Return whether a selector has matched before, and members still export its metric with other labels."""
+        matched = self._evaluator.selections[selector].matching_series(storage)
+        names_member = any(matcher.name in {"instance", "member"} for matcher in selector.matchers)
+        return (
+            not names_member
+            and any(series.times[0] <= at_ns for _, series in matched if series.times)
+            and any(latest_sample(series, at_ns, self._evaluator.settings) for series in storage.named(selector.metric))
+        )
 
     def _describe_nan_input(self, storage: Storage, at_ns: int) -> str:
         """Name a series whose current value is NaN; empty if there is none.

@@ -16,11 +16,10 @@ from itertools import dropwhile, pairwise
 from operator import attrgetter
 from typing import Final, NamedTuple, Protocol
 
-from msgspec import Struct
 from msgspec.structs import replace
 
 from meshkit_chaos.base.formatting import format_duration
-from meshkit_chaos.slo import Band, Goodness, Indicator, Probe
+from meshkit_chaos.slo import Band, Indicator, Probe
 from meshkit_chaos.slo.promql import Evaluator, Labels, PromQLError, Series, SeriesLike, Storage, parse
 from meshkit_chaos.slo.promql.target_labels import PrometheusView
 from meshkit_chaos.verdict.indicators.completeness import ExportTracker, expected_absent_members, explain_incomplete_round
@@ -35,6 +34,8 @@ from meshkit_chaos.verdict.indicators.incomplete_probes import (
 )
 from meshkit_chaos.verdict.indicators.journal_facts import JournalFacts
 from meshkit_chaos.verdict.indicators.overlapping_pods import OverlapEvaluator
+from meshkit_chaos.verdict.indicators.pending_alerts import PendingAlerts
+from meshkit_chaos.verdict.indicators.points import IndicatorPoint
 from meshkit_chaos.verdict.indicators.sample_age import RuleAge, SampleAge
 from meshkit_chaos.verdict.indicators.sample_gaps import RangeGaps, find_lookbacks
 from meshkit_chaos.verdict.indicators.sources import SCRAPE, find_query_sources, primary_source, source_of_series
@@ -46,30 +47,6 @@ RELAPSE_FACTOR: Final = 3
 
 _MAX_MISSED_ROUNDS: Final = 3
 """The number of rounds that a probe may miss, beyond its timeout, before its last result is out of date."""
-
-
-class IndicatorPoint(Struct, frozen=True, kw_only=True):
-    """An indicator's value and its good, bad or unknown state in one scrape or probe round.
-
-    For an indicator that counts events, it covers the time since the previous round.
-
-    Times are monotonic ns. ``tick`` is when the round was due, and ``end`` is when its last response arrived. ``start`` is when
-    its first request was sent, or that of the previous round for an event indicator, or of the other sources' rounds if the
-    query reads any.
-
-    ``value`` is the query's value, or the counter's increase. ``reason`` explains an unknown or bad state. ``lost`` is true if
-    the state is unknown because the probe itself failed. ``rose`` holds the time ranges in which a bad or doubtful increase
-    can have happened.
-    """
-
-    tick: int
-    start: int
-    end: int
-    value: float | None
-    state: Goodness
-    reason: str = ""
-    lost: bool = False
-    rose: tuple[tuple[int, int], ...] = ()
 
 
 def drop_lost_points(points: Sequence[IndicatorPoint]) -> Sequence[IndicatorPoint]:
@@ -101,6 +78,8 @@ class IndicatorTracker:
         self._other_sources: tuple[str, ...] = ()
         self._round_evaluator: _RoundEvaluator | None = None
         self._gaps: RangeGaps | None = None
+        self._pending: PendingAlerts | None = None
+        self._first_tick: int | None = None
         try:
             self._query = parse(indicator.query)
         except PromQLError as error:
@@ -120,9 +99,17 @@ class IndicatorTracker:
 
         Return None for a counter's first round, which has no predecessor.
         """
+        point = self._evaluate(storage, a_round, facts)
+        if point is None or not (self._indicator.pending_for or self._indicator.keep_firing_for):
+            return point
+        self._pending = self._pending or PendingAlerts(self._indicator, had_a_past=facts.had_a_past)
+        return self._pending.advance(point)
+
+    def _evaluate(self, storage: RoundStorage, a_round: Round, facts: JournalFacts) -> IndicatorPoint | None:
         if self._parse_error:
             return unknown_point(a_round, self._parse_error)
         if self._round_evaluator is None:
+            self._first_tick = a_round.tick
             evaluator = self._build_evaluator(facts)
             every = {one: self._probes[one].every.ns if one in self._probes else facts.scrape_every for one in self.sources}
             if any(find_lookbacks(self._query.root)) and all(every.values()):
@@ -150,7 +137,9 @@ class IndicatorTracker:
         return replace(point, start=min(point.start, *(one.start for one in others)))
 
     def _build_evaluator(self, facts: JournalFacts) -> Evaluator:
-        return Evaluator(self._query, facts.settings(self.source), PrometheusView(self._query, facts.scrape_config))
+        return Evaluator(
+            self._query, facts.settings(self.source, self._first_tick), PrometheusView(self._query, facts.scrape_config)
+        )
 
     def _changed_since(self, oldest: Round, point: IndicatorPoint, storage: Storage, facts: JournalFacts) -> bool:
         """Return whether a state differs from that at the time of its oldest input.
@@ -289,7 +278,13 @@ def _make_point(a_round: Round, assessment: Assessment) -> IndicatorPoint:
     """Build an indicator's result for a scrape or probe round from the round's times and the assessed value and state."""
     reason = assessment.reason or (describe_failed_checks(a_round) if assessment.state == "bad" else "")
     return IndicatorPoint(
-        tick=a_round.tick, start=a_round.start, end=a_round.end, value=assessment.value, state=assessment.state, reason=reason
+        tick=a_round.tick,
+        start=a_round.start,
+        end=a_round.end,
+        value=assessment.value,
+        state=assessment.state,
+        reason=reason,
+        series=assessment.series,
     )
 
 

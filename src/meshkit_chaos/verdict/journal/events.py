@@ -389,6 +389,14 @@ class OperationsFlushed(Event, frozen=True, kw_only=True, tag="operations.flushe
     events: int
 
 
+class RequestsFlushed(Event, frozen=True, kw_only=True, tag="requests.flushed"):
+    """A block with the outcomes of a load's ``requests`` was written and synced, beside the samples."""
+
+    workload: str
+    block: str
+    requests: int
+
+
 class FinalReadStarted(Event, frozen=True, kw_only=True, tag="final_read.started"):
     """The workloads began to read the final state. Later samples count only for ``always`` objectives."""
 
@@ -405,6 +413,18 @@ class WorkloadFinished(Event, frozen=True, kw_only=True, tag="workload.finished"
     disagreement: str = ""
     unread: tuple[str, ...] = ()
     diverged: tuple[str, ...] = ()
+
+
+class RequestsCounted(Event, frozen=True, kw_only=True, tag="requests.counted"):
+    """The proxy of ``service`` had received ``requests`` in all by the time ``at``. A TCP proxy counts connections.
+
+    ``closed_ns`` is the total time for which its port was closed, and it could therefore count nothing.
+    """
+
+    service: str
+    at: int
+    requests: int
+    closed_ns: int
 
 
 class SourceDescribed(Event, frozen=True, kw_only=True, tag="source.described"):
@@ -548,8 +568,10 @@ AnyEvent = (
     | TeardownDone
     | SamplesFlushed
     | OperationsFlushed
+    | RequestsFlushed
     | FinalReadStarted
     | WorkloadFinished
+    | RequestsCounted
     | SourceDescribed
     | MetricMissing
     | LogCollected

@@ -198,7 +198,8 @@ def _reserve_space(folder: Path) -> None:
     """Allocate a placeholder file, which is deleted to make space for the journal if the disk fills up."""
     descriptor = os.open(folder / _RESERVE, os.O_WRONLY | os.O_CREAT, 0o600)
     try:
-        os.posix_fallocate(descriptor, 0, _RESERVE_BYTES)
+        if hasattr(os, "posix_fallocate"):  # macOS lacks it, but has no real runs whose rollback needs the space
+            os.posix_fallocate(descriptor, 0, _RESERVE_BYTES)
     finally:
         os.close(descriptor)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 import zlib
+from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
@@ -12,6 +13,7 @@ from meshkit_chaos.base.errors import JournalDamaged
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.files import SAMPLES, read_journal
 from meshkit_chaos.verdict.journal.record import Record
+from meshkit_chaos.verdict.journal.requests import LoadRequest, decode_requests
 from meshkit_chaos.verdict.journal.sample_codec import Block, decode_block, join_blocks
 
 _BLOCK_NAME: Final = re.compile(r"[0-9a-f]{32}")
@@ -44,8 +46,21 @@ def read_record(folder: Path) -> Record:
             histories[workload] = b"".join(_read_operations(folder, one.block) for one in flushed if one.workload == workload)
         except JournalDamaged as error:
             problems.append(error.message)
-    digest = hashlib.sha256(data).hexdigest()
-    return Record(entries=tuple(entries), samples=samples, histories=histories, damage=tuple(problems), digest=digest)
+    requests: dict[str, list[LoadRequest]] = {}
+    try:
+        for event in (entry.event for entry in entries if isinstance(entry.event, ev.RequestsFlushed)):
+            requests.setdefault(event.workload, []).extend(decode_requests(_read_operations(folder, event.block)))
+    except JournalDamaged as error:  # the remaining requests would give wrong shares
+        problems.append(error.message)
+        requests = {}
+    return Record(
+        entries=tuple(entries),
+        samples=samples,
+        histories=histories,
+        requests={name: sorted(sent, key=attrgetter("start")) for name, sent in requests.items()},
+        damage=tuple(problems),
+        digest=hashlib.sha256(data).hexdigest(),
+    )
 
 
 def _read_operations(folder: Path, name: str) -> bytes:

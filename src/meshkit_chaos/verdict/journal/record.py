@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final, Literal, TypeVar, cast
@@ -16,13 +16,14 @@ from meshkit_chaos.faults.actions import SelectVersion, find_lasting_call
 from meshkit_chaos.slo import PhaseName
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.events import GatewaySlow, ProblemNoted
+from meshkit_chaos.verdict.journal.requests import LoadRequest
 from meshkit_chaos.verdict.journal.samples import Samples
 
 E = TypeVar("E")
 T = TypeVar("T")
 
 
-CauseKind = Literal["setup", "silence", "load", "election"]
+CauseKind = Literal["setup", "silence", "load", "election", "overrun"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +31,7 @@ class Cause:
     """Trouble in the test setup that applied from ``start`` to ``end``, and can have cost the system up to ``cost`` ns.
 
     Its ``kind`` is ``silence`` if a busy machine kept members from answering, ``load`` if it may have slowed members that
-    did answer, and ``election`` if a stall may have started one.
+    did answer, ``election`` if a stall may have started one, and ``overrun`` if it only made a fault last longer.
     """
 
     start: int
@@ -52,12 +53,13 @@ class Record:
 
     ``damage``: messages about the parts that could not be read. ``digest``: the SHA-256 of the journal's bytes. ``excused``:
     the ticks at which bad samples count as unknown; the evaluation sets these, and they are not recorded. ``histories``: each
-    workload's operations, in Jepsen's JSON shape.
+    workload's operations, in Jepsen's JSON shape. ``requests``: each request load's outcomes, ordered by their start.
     """
 
     entries: tuple[ev.Entry, ...]
     samples: Samples = field(default_factory=Samples)
     histories: Mapping[str, bytes] = field(default_factory=dict)
+    requests: Mapping[str, Sequence[LoadRequest]] = field(default_factory=dict)
     damage: tuple[str, ...] = ()
     digest: str = ""
     excused: frozenset[int] = frozenset()

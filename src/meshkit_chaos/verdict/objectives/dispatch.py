@@ -20,11 +20,14 @@ from meshkit_chaos.verdict.indicators import IndicatorPoint, is_unstable
 from meshkit_chaos.verdict.journal import events as ev
 from meshkit_chaos.verdict.journal.record import Record, fault_windows, phase_spans
 from meshkit_chaos.verdict.model import Finding, VerdictName
+from meshkit_chaos.verdict.objectives.amplification import judge_amplification
 from meshkit_chaos.verdict.objectives.invariants import judge_always
 from meshkit_chaos.verdict.objectives.origins import expected_sampling_end, observation_end, observed_points
 from meshkit_chaos.verdict.objectives.recovery import judge_recovery_time, objective_finding
+from meshkit_chaos.verdict.objectives.request_load import judge_serve
 from meshkit_chaos.verdict.objectives.rollouts import account_for_later_upgrades, limit_rollout_outages
 from meshkit_chaos.verdict.objectives.stay import judge_stay
+from meshkit_chaos.verdict.objectives.unseen_faults import require_visible_fault
 from meshkit_chaos.verdict.objectives.workloads import judge_consistent
 from meshkit_chaos.verdict.series import missing_metrics_hint, sampling_interval
 from meshkit_chaos.verdict.validity.aborts import judge_outcome
@@ -35,8 +38,20 @@ _FRESH_ROUNDS = 2.5  # the last round may be in flight, and one may be skipped
 
 def judge_objective(record: Record, objective: Objective, scenario: Scenario) -> Finding:
     """Evaluate one objective (SLO) against a run's record, and return the finding."""
-    if objective.on_workload:
-        return excuse_anomalies(judge_consistent(record, objective), record, partial(judge_consistent, objective=objective))
+    match objective.form:
+        case "converge" | "recover" | "stay" | "always":
+            return _judge_on_indicator(record, objective, scenario)
+        case "consistent":
+            return excuse_anomalies(judge_consistent(record, objective), record, partial(judge_consistent, objective=objective))
+        case "serve":
+            return judge_serve(record, objective)
+        case "amplification":
+            return judge_amplification(record, objective)
+        case _:
+            assert_never(objective.form)
+
+
+def _judge_on_indicator(record: Record, objective: Objective, scenario: Scenario) -> Finding:
     indicator = next((known for known in scenario.indicators if known.name == objective.indicator), None)
     if indicator is None:
         sentence = f"objective {objective.id} names the indicator {objective.indicator!r}, which the scenario does not have"
@@ -50,13 +65,12 @@ def judge_objective(record: Record, objective: Objective, scenario: Scenario) ->
                 found = judge_stay(variant, objective, indicator)
             case "always":
                 found = judge_always(variant, objective, indicator)
-            case "consistent":
-                return judge_consistent(variant, objective)
             case _:
-                assert_never(objective.form)
+                raise AssertionError(f"`{objective.form}` is not an objective on an indicator")
         return limit_rollout_outages(found, variant, objective, indicator)
 
     result = account_for_later_upgrades(evaluate(record), record, objective, indicator, scenario.objectives)
+    result = require_visible_fault(result, record, indicator)
     if result.verdict == "pass" and (stall := describe_changed_timing(record)):
         sentence = f"{result.sentence}; but {stall}, so the run did not follow its plan"
         return structs.replace(result, verdict="inconclusive", sentence=sentence, lacks_evidence=True)
@@ -82,6 +96,7 @@ def judge_rollback(record: Record, scenario: Scenario) -> Iterator[Finding]:
             since, until = _rollback_end(record)[0] or 0, observation_end(record)
             since = max([since, *(point.start for point in observed_points(record, indicator) if point.state == "good")])
             finding = _judge_restored_indicator(record, indicator, scenario.rollback.lasting or Duration(0))
+            finding = require_visible_fault(finding, record, indicator)
             yield excuse_expired_wait(finding, find_causes(record), since=since, until=until)
 
 

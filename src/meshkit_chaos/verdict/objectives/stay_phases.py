@@ -27,7 +27,7 @@ def find_phase_spans(record: Record, during: PhaseName | None, *, without_stalls
     phases = _phases_without_stalls(record, during) if without_stalls else phase_spans(record)
     spans = tuple(span for span in phases if span.phase == during and span.end > span.start)
     if during == "inject":
-        return _merge_spans([*spans, *_rolling_fault_spans(record)])
+        return merge_spans([*spans, *_rolling_fault_spans(record)])
     if during == "hold":
         return _hold_spans(record, phases) if _hold_spans(record, phase_spans(record)) else spans
     return spans
@@ -35,12 +35,12 @@ def find_phase_spans(record: Record, during: PhaseName | None, *, without_stalls
 
 def find_rolling_spans(record: Record) -> tuple[PhaseSpan, ...]:
     """Return the time spans of the faults that target members one after another."""
-    return _merge_spans(_rolling_fault_spans(record))
+    return merge_spans(_rolling_fault_spans(record))
 
 
 def find_idle_waits(record: Record) -> tuple[PhaseSpan, ...]:
     """Return the time spans in which a run waited between steps while no fault was active or being injected."""
-    covered = _merge_spans([*find_phase_spans(record, "hold"), *find_phase_spans(record, "inject")])
+    covered = merge_spans([*find_phase_spans(record, "hold"), *find_phase_spans(record, "inject")])
     waits = [span for span in phase_spans(record) if span.phase == "hold"]
     if not waits:
         return ()
@@ -53,9 +53,9 @@ def find_idle_waits(record: Record) -> tuple[PhaseSpan, ...]:
 def _hold_spans(record: Record, phases: Sequence[PhaseSpan]) -> tuple[PhaseSpan, ...]:
     """Return the spans in which a fault was kept active: during waits, or while another was injected or reverted."""
     waits = [span for span in phases if span.phase == "hold"]
-    held = _merge_spans([*_intended_fault_spans(record), *_rolling_fault_spans(record)])
+    held = merge_spans([*_intended_fault_spans(record), *_rolling_fault_spans(record)])
     acting = [replace(span, phase="hold") for span in phases if _overlaps_faults(record, span)]
-    return _merge_spans([*_intersect_spans(waits, held), *_intersect_spans(acting, _merge_spans(_active_fault_spans(record)))])
+    return merge_spans([*_intersect_spans(waits, held), *_intersect_spans(acting, merge_spans(_active_fault_spans(record)))])
 
 
 def _phases_without_stalls(record: Record, during: PhaseName | None) -> list[PhaseSpan]:
@@ -93,7 +93,7 @@ def _unreported_exit_periods(record: Record, during: PhaseName | None) -> Iterat
             yield window.injected, window.revert_intended or record.entries[-1].t
 
 
-def _merge_spans(spans: Iterable[PhaseSpan]) -> tuple[PhaseSpan, ...]:
+def merge_spans(spans: Iterable[PhaseSpan]) -> tuple[PhaseSpan, ...]:
     """Merge spans that overlap or touch, and return them sorted."""
     merged: list[PhaseSpan] = []
     for span in sorted(spans, key=lambda one: one.start):

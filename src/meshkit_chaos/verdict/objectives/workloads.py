@@ -132,7 +132,7 @@ def judge_consistent(record: Record, objective: Objective) -> Finding:
         lost_for=lost_for if only_loss and not (doubt or unbounded) and (lost or may_lose) else None,
         may_lose=may_lose,
         untested=coverage.removeprefix("; "),
-        witness=tuple(_to_witness(one) for anomaly in result.anomalies for one in anomaly.witness),
+        witness=tuple(_to_witness(one, anomaly.blame(one)) for anomaly in result.anomalies for one in anomaly.witness),
     )
     hint = _add_final_read_advice(_build_hint(record, workload, result, verdict), workload, verdict, doubt, has_loss=bool(lost))
     if verdict == "inconclusive" and (record.first(ev.SignalReceived) or record.crashed):
@@ -171,7 +171,7 @@ def _add_final_read_advice(hint: str, workload: Workload, verdict: VerdictName, 
 
 def _evaluate_history(record: Record, workload: Workload) -> tuple[HistoryResult, str]:
     """Return the result for a workload's history, and a clause on what a pass does not cover."""
-    operations = read_history(record.histories[workload.name].splitlines(), workload.model, name=workload.name)
+    operations = read_history(record.histories[workload.name].splitlines(), workload.consistency_model, name=workload.name)
     gaps = (
         _describe_avoided_members(record, workload, operations),
         _describe_outvoted_members(record, workload, operations),
@@ -183,7 +183,7 @@ def _evaluate_history(record: Record, workload: Workload) -> tuple[HistoryResult
 
 
 def _check_workload(record: Record, workload: Workload, operations: Sequence[Operation]) -> HistoryResult:
-    result = check_history(operations, workload.model)
+    result = check_history(operations, workload.consistency_model)
     ends = [event for _, event in record.of(ev.WorkloadFinished) if event.workload == workload.name]
     disagreement = next((event.disagreement for event in ends), "")
     lost = find_missing_writes(operations, [member for event in ends for member in event.diverged])
@@ -195,7 +195,7 @@ def _check_workload(record: Record, workload: Workload, operations: Sequence[Ope
         result = structs.replace(result, anomalies=(*lost, *others), emptied=False, doubt=disagreement or result.doubt)
     if workload.command and any(EXTRA_OUTPUT in error for error in read_errors(record.histories[workload.name].splitlines())):
         return structs.replace(result, anomalies=(), doubt=f"{EXTRA_OUTPUT}, so the recorded outcomes cannot be trusted")
-    reads = MODELS[workload.model].reads
+    reads = MODELS[workload.consistency_model].reads
     extracting = {f for f, request in workload.requests.items() if request.value is not None and reads.get(f) == "token"}
     if bare := next(
         (
@@ -261,7 +261,7 @@ def _was_contended(operations: Sequence[Operation]) -> bool:
 
 def _find_missed_faults(record: Record, workload: Workload, operations: Sequence[Operation]) -> str:
     """Return why the operations did not test the run's faults, or an empty string if they did or there was no fault."""
-    windows, model = fault_windows(record), MODELS[workload.model]
+    windows, model = fault_windows(record), MODELS[workload.consistency_model]
     if not windows:
         return ""
     began = min(window.intended for window in windows)
@@ -317,7 +317,9 @@ def _describe_avoided_members(record: Record, workload: Workload, operations: Se
         last_used = {one.member: one.start_ns or 0 for one in uses}
         return sorted(member for member, at in reverted.items() if last_used.get(member, at) < at)
 
-    avoided = unused_after_fault(operation for operation in operations if operation.f in MODELS[workload.model].evidence)
+    avoided = unused_after_fault(
+        operation for operation in operations if operation.f in MODELS[workload.consistency_model].evidence
+    )
     if avoided and workload.members == "sticky":
         return f"; no client returned to {format_list(avoided)} after the fault (see `members: each`)"
     reads = [operation for operation in operations if operation.f == "read"] if workload.model == "register" else []
@@ -431,11 +433,11 @@ def _describe_when(record: Record, operations: Sequence[Operation]) -> str:
     return f", all between {begin} and {end} {end_side} {fault}"
 
 
-def _to_witness(operation: Operation) -> WitnessOperation:
+def _to_witness(operation: Operation, blame: str) -> WitnessOperation:
     argument = "" if operation.value is None and operation.f != "read" else f" {format_value(operation.value)}"
     at = f" at {operation.member}" if operation.member else ""
-    description = f"client {operation.process}{at}: {operation.f}{argument}, {operation.outcome}"
-    return WitnessOperation(description=description, start=operation.start_ns or 0, end=operation.end_ns)
+    description = f"client {operation.process}{at}: {operation.f}{argument}, {blame.upper() or operation.outcome}"
+    return WitnessOperation(description=description, start=operation.start_ns or 0, end=operation.end_ns, wrong=bool(blame))
 
 
 def _build_hint(record: Record, workload: Workload, result: HistoryResult, verdict: VerdictName) -> str:

@@ -31,7 +31,7 @@ from meshkit_chaos.verdict.model import Finding
 Resource = Literal["processor", "memory", "disk"]
 
 RESOURCE_NAMES: Final[Mapping[Resource, str]] = {"processor": "CPU", "memory": "memory", "disk": "disk I/O"}
-BUSY_HINT: Final = "run again when the machine is less busy, or on a larger machine"
+BUSY_HINT: Final = "run again when the machine is less busy, with fewer --jobs, or on a larger machine"
 STEAL_THRESHOLD: Final = 0.10
 """The share of CPU steal time that affects a service that responds within milliseconds."""
 OTHERS_CPU_THRESHOLD: Final = 0.25

@@ -39,8 +39,7 @@ from meshkit_chaos.gate.policy.nightly import CLOCK_TOLERANCE
 from meshkit_chaos.gate.policy.required import DefinedScenario
 from meshkit_chaos.gate.policy.selection import select_scenarios, selects_by_filter
 from meshkit_chaos.history.model import PastScenario
-from meshkit_chaos.scenario.input_files import load_environment_if_valid, read_document
-from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.scenario.input_files import load_environment_if_valid, parse_scenarios, read_document
 from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.scenario.owners import have_common_name
 from meshkit_chaos.scenario.project.settings import PROJECT_FILE, ProjectSettings
@@ -197,7 +196,7 @@ def find_unrun_scenarios(project: ProjectSettings, policy: Policy) -> Iterator[P
     labels: list[PastScenario] = []
     for name in dict.fromkeys((*project.scenarios, *counted)):
         path = project.folder / name
-        file = load_scenarios(path.read_bytes(), path=str(path)).value if path.is_file() else None
+        file = parse_scenarios(path.read_bytes(), path=str(path)).value if path.is_file() else None
         is_invalid = file is None and path.is_file() and is_meant_as_scenario_file(name, path.read_bytes())
         if is_invalid and needs_files and name not in project.scenarios:  # `lint` reports the listed files
             message = f"{name} has errors, so the gate cannot determine the required scenarios"

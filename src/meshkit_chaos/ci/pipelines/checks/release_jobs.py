@@ -80,7 +80,7 @@ def _own_jobs(definition: PipelineDefinition, project: ProjectSettings, generate
         platform.templates, platform.notification_templates, platform.comparison_templates
     ):
         return []
-    return [job for job in definition.jobs if job.id or not is_among(platform.user_templates)]
+    return [job for job in definition.jobs if job.id or not is_among(platform.user_templates, platform.login_templates)]
 
 
 def _unknown_job(project: ProjectSettings, keys: tuple[int, str], message: str, hint: str) -> Problem:

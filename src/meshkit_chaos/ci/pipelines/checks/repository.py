@@ -13,11 +13,18 @@ from meshkit_chaos.base.logs import logger
 from meshkit_chaos.ci.pipelines.checks.edits import find_unsupported_edits
 from meshkit_chaos.ci.pipelines.checks.hidden_failures import find_pipeline_problems
 from meshkit_chaos.ci.pipelines.checks.jobs import link_definitions
-from meshkit_chaos.ci.pipelines.checks.policy import find_policy_mismatches, find_unrun_scenarios, read_project_policy
+from meshkit_chaos.ci.pipelines.checks.policy import (
+    find_policy_mismatches,
+    find_unrun_scenarios,
+    read_project_policy,
+    warning_at_key,
+)
 from meshkit_chaos.ci.pipelines.checks.project import find_project_mismatches
 from meshkit_chaos.ci.pipelines.checks.release_jobs import find_missing_declaration, find_ungated_releases
 from meshkit_chaos.ci.pipelines.platforms.model import PipelineDefinition
 from meshkit_chaos.ci.pipelines.platforms.parser import read_definition
+from meshkit_chaos.ci.pipelines.platforms.registry import PLATFORMS
+from meshkit_chaos.ci.pipelines.privileges import describe_changed_needs
 from meshkit_chaos.scenario.project.settings import PROJECT_FILE, ProjectSettings
 
 _SILENCEABLE_ERRORS: Final = ("MP122", "MP134")
@@ -44,12 +51,26 @@ def check_pipelines(
             generated = dict(_generate_again(own, project, regenerate))
     except (ChaosError, OSError):
         logger.warning("the pipelines were not compared with the project, whose files have errors; run `meshkit-chaos lint`")
-    problems += (edit for one in own if one.path in generated for edit in find_unsupported_edits(one, generated[one.path]))
+    pairs = [(one, generated[one.path]) for one in own if one.path in generated]
+    problems += (outdated := [problem for pair in pairs for problem in _find_changed_needs(*pair, project)])
+    if all(map(_is_silenced, outdated)):
+        problems += (edit for pair in pairs for edit in find_unsupported_edits(*pair))
     problems += find_ungated_releases(linked, project)
     problems += find_missing_declaration(own, project, generated)
     kept = [problem for problem in dict.fromkeys(problems) if problem.severity == "error" or not _is_silenced(problem)]
     # These are reported as warnings, so that a comment can silence them.
     return [replace(problem, severity="error") if problem.rule.startswith(_SILENCEABLE_ERRORS) else problem for problem in kept]
+
+
+def _find_changed_needs(
+    actual: PipelineDefinition, expected: PipelineDefinition, project: ProjectSettings
+) -> Iterator[Problem]:
+    """Find the privileges that the scenarios have come to need, or ceased to need, since the file was generated."""
+    hint = f"run `meshkit-chaos pipelines init {actual.platform} --force`"
+    if runner := PLATFORMS[actual.platform].privileged_runner:
+        hint += f"; for any privilege, {runner}"
+    for message in describe_changed_needs(actual.lines, expected.lines):
+        yield warning_at_key(project.folder / PROJECT_FILE, ("scenarios",), "outdated-pipeline", message, hint)
 
 
 def _generate_again(

@@ -275,6 +275,7 @@ GITHUB: Final = GitHub(
         "setup.yml.j2": ".github/actions/chaos-setup/action.yml",
     },
     user_templates={"prepare.yml.j2": ".github/actions/chaos-prepare/action.yml"},
+    login_templates={"login.yml.j2": ".github/actions/chaos-login/action.yml"},
     notification_templates=_template_paths("tell", "watch"),
     comparison_templates=_template_paths("compare", "compare-comment"),
     file_patterns=(
@@ -296,6 +297,7 @@ GITHUB: Final = GitHub(
     query_approval=query_github_approval,
     job_token="GITHUB_TOKEN",  # noqa: S106  # the name of a variable
     secrets_place="the repository",
+    install_package="sudo apt-get install --yes",
     schedule_warning="in a public repository, GitHub disables schedules after 60 days without activity, including that of "
     "chaos-watch",
     single_runner_hint=None,

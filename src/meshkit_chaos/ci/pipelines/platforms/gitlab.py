@@ -21,12 +21,20 @@ from meshkit_chaos.ci.pipelines.platforms.model import (
     scalar_text,
 )
 from meshkit_chaos.ci.pipelines.settings import PipelineSettings
+from meshkit_chaos.environments.needs import describe_privileges
 from meshkit_chaos.scenario.project.settings import Cluster
 from meshkit_chaos.scenario.yaml.parser import YamlNode
 
 GENERATED_FILE: Final = ".gitlab/chaos.yml"
 _RELEASE_RULES: Final = ".chaos-release"
-_SCENARIO_JOBS: Final = (".chaos-defaults", ".chaos-prepare", ".chaos-scenarios", "chaos-run", "chaos-on-demand")
+_SCENARIO_JOBS: Final = (
+    ".chaos-defaults",
+    ".chaos-prepare",
+    ".chaos-login",
+    ".chaos-scenarios",
+    "chaos-run",
+    "chaos-on-demand",
+)
 _REPORT_JOBS: Final = ("chaos-report", "chaos-store", "chaos-notify", "chaos-tell", ".chaos-notifying")
 _AMENDED_JOBS: Final = (*_SCENARIO_JOBS, *_REPORT_JOBS, _RELEASE_RULES, ".chaos-check", "chaos-check")
 """The starts of the names under which another file can change the generated jobs."""
@@ -183,6 +191,12 @@ class GitLab(CiPlatform):
         yield from (_variable_note(name, "chaos-trusted/*") for name in settings.history_secrets)
         yield from (_variable_note(name, "chaos-trusted/notify") for name in settings.secrets)
         yield from (_variable_note(name, "chaos-run") for name in settings.run_secrets if not project.clusters)
+        yield from (
+            _variable_note(name, "chaos-cluster-*" if project.clusters else "chaos-run") for name in settings.login_secrets
+        )
+        for name in settings.install_secrets:
+            yield f"create the masked variable {name}; it cannot be protected, because merge request pipelines install too"
+        yield from _describe_executor(settings)
         if "GITHUB_TOKEN" in settings.secrets:
             yield "outside GitHub Actions, a `github` channel in the routes file needs `repository: OWNER/NAME`"
         schedules = {"nightly": project.schedule, "recover": settings.recover_cron}
@@ -207,6 +221,7 @@ GITLAB: Final = GitLab(
     title="GitLab",
     templates={"chaos.yml.j2": GENERATED_FILE},
     user_templates={"prepare.yml.j2": _USER_FILE, "gitlab-ci.yml.j2": _MAIN_FILE},
+    login_templates={"login.yml.j2": ".gitlab/chaos-login.yml"},
     notification_templates={},
     comparison_templates={},
     file_patterns=(_MAIN_FILE, ".gitlab/chaos*.yml", ".gitlab/ci/**/*.yml"),
@@ -218,7 +233,9 @@ GITLAB: Final = GitLab(
     problem_format="text",
     query_approval=None,
     job_token=None,
+    privileged_runner="a Docker executor must have `privileged = true` in the runner's config.toml, as GitLab.com's runners do",
     secrets_place="Settings > CI/CD > Variables, as listed below",
+    install_package="apt-get update && apt-get install --yes",
     schedule_warning="GitLab stops schedules whose owner has lost access, including that of chaos-watch",
     single_runner_hint=None,
     unsupported_options={
@@ -226,6 +243,17 @@ GITLAB: Final = GitLab(
         "--compare": "call `meshkit-chaos ci compare` in a job of your own",
     },
 )
+
+
+def _describe_executor(settings: PipelineSettings) -> Iterator[str]:
+    """Yield what the scenarios need from the Docker executor, which a pipeline file cannot request."""
+    if settings.privileges:
+        yield f"the scenarios need {describe_privileges(settings.privileges)}, so {GITLAB.privileged_runner}"
+    if "docker" in settings.privileges:
+        yield (
+            "the Docker Engine is the service docker:dind, which needs the runner's volume /certs/client. It is on another "
+            "host, so your Compose file must publish the members' ports, and `binaries` cannot be mounted"
+        )
 
 
 def _variable_note(name: str, scope: str, kind: str = "masked") -> str:

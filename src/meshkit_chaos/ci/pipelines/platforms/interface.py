@@ -33,6 +33,8 @@ class CiPlatform(ABC):
     """The path in the repository of each template that is always written."""
     user_templates: Mapping[str, str]
     """The templates that are written only once, because the files then belong to the user."""
+    login_templates: Mapping[str, str]
+    """The user's templates that are written with ``--login-secret`` or ``--oidc``."""
     notification_templates: Mapping[str, str]
     """The templates that are written if there is a routes file."""
     comparison_templates: Mapping[str, str]
@@ -57,12 +59,21 @@ class CiPlatform(ABC):
     """The variable in which every job gets a token for opening tickets, if there is one."""
     secrets_place: str
     """Where users create secrets, to complete "create secrets in …"."""
+    install_package: str
+    """The command with which a job on a hosted runner installs a Debian package, without the package's name."""
     schedule_warning: str
     """The condition under which the platform stops running scheduled pipelines."""
     single_runner_hint: str | None
     """Why a job can name only one runner label; None if it can name several."""
     unsupported_options: Mapping[str, str]
     """A hint for each option of ``pipelines init`` that the templates do not honour. The command rejects these options."""
+    privileged_runner: str = ""
+    """What a runner must be like to provide a privilege, if a pipeline file cannot request one."""
+
+    @property
+    def user_files(self) -> tuple[str, ...]:
+        """The files that are never overwritten."""
+        return (*self.user_templates.values(), *self.login_templates.values())
 
     @abstractmethod
     def parse(self, root: YamlNode, *, path: str, lines: tuple[str, ...]) -> PipelineDefinition | None:

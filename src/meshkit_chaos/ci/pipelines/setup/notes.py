@@ -22,19 +22,20 @@ from meshkit_chaos.ci.pipelines.setup.repository import find_secret_files, load_
 from meshkit_chaos.environments.commands.allowlist import environment_commands, scenario_commands
 from meshkit_chaos.environments.commands.tools import package_of
 from meshkit_chaos.environments.kinds.driver import load_driver
+from meshkit_chaos.environments.needs import SUDO_PRIVILEGES, describe_privileges
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
-from meshkit_chaos.scenario.input_files import load_environment_if_valid
-from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.scenario.input_files import load_environment_if_valid, parse_scenarios
 from meshkit_chaos.scenario.project.settings import ProjectSettings
 
 _OWN_PACKAGE: Final = re.compile(r"(?<![\w/])meshkit[-_.]chaos(?:\[(?P<extras>[^\]]*)\]|(?!\w))", re.IGNORECASE)
 _STANDARD_PROGRAMS: Final = re.compile(r"sh|bash|env|python3?")
-_ENABLE_NAMESPACES: Final = "sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0 && sudo chmod 666 /dev/net/tun"
 
 
-def describe_unmet_needs(environment: EnvironmentDescription, name: str, settings: PipelineSettings) -> Iterator[str]:
+def describe_unmet_needs(
+    environment: EnvironmentDescription, name: str, settings: PipelineSettings, platform: str
+) -> Iterator[str]:
     """Yield a sentence for each thing that an environment lacks to run in CI, prefixed with its file ``name``."""
-    for need in (*_unmet_by_settings(environment, settings), *_unmet_by_runner(environment, settings)):
+    for need in (*_unmet_by_settings(environment, settings), *_unmet_by_runner(environment, settings, platform)):
         yield f"{name}: {need}"
     if environment.lease:
         yield (
@@ -59,7 +60,7 @@ def _unmet_by_settings(environment: EnvironmentDescription, settings: PipelineSe
         )
 
 
-def _unmet_by_runner(environment: EnvironmentDescription, settings: PipelineSettings) -> Iterator[str]:
+def _unmet_by_runner(environment: EnvironmentDescription, settings: PipelineSettings, platform: str) -> Iterator[str]:
     """Yield a sentence for each package, program or permission that the environment needs and the CI runner lacks."""
     programs = _required_programs(environment)
     wanted = [("lab", "etcd comes")] if "etcd" in programs else []  # the extra does not provide /usr/bin/etcd
@@ -70,10 +71,9 @@ def _unmet_by_runner(environment: EnvironmentDescription, settings: PipelineSett
     if settings.runs_on:
         return
     yield from load_driver(environment).describe_ci_requirements(environment)
-    if environment.network is not None and not any("userns" in line for line in settings.install):
-        yield f"hosted runners do not allow creating a network unless chaos-prepare runs '{_ENABLE_NAMESPACES}'"
     if environment.clock and not any("faketime" in line for line in settings.install):
-        yield "clock faults do not work on hosted runners unless chaos-prepare runs 'sudo apt-get install --yes faketime'"
+        install = PLATFORMS[platform].install_package
+        yield f"clock faults do not work on hosted runners unless chaos-prepare runs '{install} faketime'"
     names = sorted({Path(program).name for program in programs - {"etcd"}})
     if missing := [_format_with_package(program) for program in names if not _is_installed(program, settings)]:
         yield (
@@ -88,7 +88,7 @@ def describe_command_count(environment: EnvironmentDescription, project: Project
     It counts the external commands in the environment and the scenarios that need ``--allow-commands``.
     """
     paths = filter(Path.is_file, (project.folder / name for name in project.scenarios))
-    files = (load_scenarios(path.read_bytes(), path=str(path), environment=environment).value for path in paths)
+    files = (parse_scenarios(path.read_bytes(), path=str(path), environment=environment).value for path in paths)
     uses = environment_commands(environment)
     if scenarios := [one for file in files if file is not None for one in file.scenarios]:
         uses = (*environment_commands(environment, used_by=scenarios), *scenario_commands(scenarios))
@@ -158,7 +158,7 @@ def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]
         # May be an environment id.
         environment = load_environment_if_valid(path)
         if environment is not None:
-            yield from describe_unmet_needs(environment, name, _with_cluster_runners(prepared, name))
+            yield from describe_unmet_needs(environment, name, _with_cluster_runners(prepared, name), platform)
         elif path.is_file():
             yield (
                 f"{name} has errors, so no nightly run can use it; fix them (`meshkit-chaos lint {name}`), and generate the "
@@ -168,6 +168,12 @@ def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]
         yield (
             f"a history in git grows quickly with more than {_MAX_CLUSTERS_IN_GIT} clusters; use PostgreSQL and S3 (`history` "
             "and `artifacts` in the project file), or at least set `keep_bundles` there"
+        )
+    if settings.privileges and settings.has_own_runners:
+        yield (
+            f"your own runners must provide {describe_privileges(settings.privileges)}; check that with `meshkit-chaos plan`, "
+            "as the runner's user"
+            + (". For a cgroup or root, the jobs use passwordless sudo" if SUDO_PRIVILEGES & settings.privileges else "")
         )
     yield from _secret_notes(platform, settings)
     yield from PLATFORMS[platform].setup_notes(settings)
@@ -195,9 +201,13 @@ def _secret_notes(platform: str, settings: PipelineSettings) -> Iterator[str]:
         ("the scenario runs read", () if settings.project.clusters else settings.run_secrets),
         ("the notification jobs read", settings.secrets),
         ("the history needs", settings.history_secrets),
+        ("the installation reads", settings.install_secrets),
+        ("the login reads", [name for name in settings.login_secrets if name != PLATFORMS[platform].job_token]),
     ):
         if names:
             yield f"{readers} {', '.join(names)}: create secrets with these names in {PLATFORMS[platform].secrets_place}"
+    if settings.logs_in:
+        yield f"put your login commands in {', '.join(PLATFORMS[platform].login_templates.values())}"
     for name in filter(None, (settings.compare, settings.project.simulated)):
         if needed := load_environment_secrets((settings.project.folder / name,), platform):
             yield f"{name} reads {', '.join(needed)}, but pull request jobs get no secrets; use a copy with test values there"

@@ -14,33 +14,31 @@ from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.base.logs import logger
 from meshkit_chaos.ci.pipelines.platforms.interface import CiPlatform
 from meshkit_chaos.ci.pipelines.settings import require_plain_paths
-from meshkit_chaos.scenario.input_files import POLICY, SCENARIOS, build_document_error, read_document
-from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.ci.pipelines.setup.subdirectory import PATH_OPTIONS, project_from_root
+from meshkit_chaos.scenario.input_files import build_document_error, parse_scenarios, read_document
 from meshkit_chaos.scenario.project.clusters import load_matrix
 from meshkit_chaos.scenario.project.editor import EMPTY_PROJECT, read_keys, set_keys
 from meshkit_chaos.scenario.project.lookup import parse_project
-from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, PROJECT_FILE, is_file_name, is_remote
+from meshkit_chaos.scenario.project.settings import DEFAULT_REMOTE, PROJECT_FILE, is_remote
 
-_PATH_OPTIONS: Final = {
-    "scenarios": "--file",
-    "tests": "--tests",
-    "environments": "--env",
-    "simulated": "--simulated",
-    "policy": "--policy",
-    "routes": "--routes",
-}
 PROJECT_OPTIONS: Final = frozenset(
-    (*_PATH_OPTIONS, "clusters", "tags", "shards", "spread", "control", "schedule", "history", "artifacts")
+    (*PATH_OPTIONS, "clusters", "tags", "shards", "spread", "control", "schedule", "history", "artifacts")
 )
 """The parameters of ``pipelines init`` that are keys of the project file."""
 
 
-def updated_project_text(folder: Path, platform: CiPlatform, given: Mapping[str, Any], *, has_pipelines: bool) -> str:
-    """Return the text of the project file with the ``given`` options."""
+def updated_project_text(
+    folder: Path, platform: CiPlatform, given: Mapping[str, Any], nested: str, *, has_pipelines: bool
+) -> str:
+    """Return the text of the project file with the ``given`` options. A new file starts from the project in ``nested``."""
     if given.get("environments") and given.get("clusters"):
         hint = f"list each environment as a cluster in {given['clusters']}"
         raise UsageError("--env and --matrix cannot be used together", hint=hint)
-    text = _read_project_text(folder, adopt="scenarios" not in given)
+    text = (
+        project_from_root(folder / nested, _read_project_text(folder / nested), nested)
+        if nested
+        else _read_project_text(folder)
+    )
     present = read_keys(text)
     places = {"environments", "clusters"}
     values = {key: _to_yaml_value(key, value, folder, platform) for key, value in given.items() if key in PROJECT_OPTIONS}
@@ -67,28 +65,13 @@ def _copy_commands(old: str, new: str) -> str:
     return f"{pull}, then `history push`" if is_remote(new) else pull
 
 
-def _read_project_text(folder: Path, *, adopt: bool) -> str:
-    """Return the project file's valid text. A new one starts from the only project in a subdirectory, if there is one."""
+def _read_project_text(folder: Path) -> str:
+    """Return the project file's valid text, or that of an empty project."""
     path = folder / PROJECT_FILE
-    if path.exists():
-        parse_project(path, read_document(path))
-        return plain_utf8(read_document(path)).decode()
-    nested = list(folder.glob(f"*/{PROJECT_FILE}"))
-    if not adopt or len(nested) != 1 or (folder / SCENARIOS).exists() or (folder / POLICY).exists():
+    if not path.exists():
         return EMPTY_PROJECT
-    text, project = _read_project_text(nested[0].parent, adopt=False), parse_project(nested[0], read_document(nested[0]))
-    logger.warning(
-        f"note: CI needs {PROJECT_FILE} in the root, so the settings of {nested[0]} are copied there; delete that file"
-    )
-
-    def moved(name: str) -> str:
-        """Return a path in the subdirectory as seen from the root."""
-        return f"{nested[0].parent.name}/{name}" if is_file_name(name) else name
-
-    paths = {key: getattr(project, key) for key in _PATH_OPTIONS}
-    values = {key: moved(value) if isinstance(value, str) else list(map(moved, value)) for key, value in paths.items()}
-    clusters = [msgspec.structs.replace(one, environment=moved(one.environment)) for one in project.clusters]
-    return set_keys(text, {**values, "clusters": msgspec.json.decode(msgspec.json.encode(clusters))})
+    parse_project(path, read_document(path))
+    return plain_utf8(read_document(path)).decode()
 
 
 def _to_yaml_value(key: str, value: Any, folder: Path, platform: CiPlatform) -> Any:
@@ -100,8 +83,8 @@ def _to_yaml_value(key: str, value: Any, folder: Path, platform: CiPlatform) -> 
             raise build_document_error(loaded.problems, {str(folder / value): data})
         return msgspec.json.decode(msgspec.json.encode(loaded.value))
     items = list(filter(None, value if isinstance(value, tuple) else (value,)))
-    if key in _PATH_OPTIONS:
-        require_plain_paths(_PATH_OPTIONS[key], *items)
+    if key in PATH_OPTIONS:
+        require_plain_paths(PATH_OPTIONS[key], *items)
     return items if isinstance(value, tuple) else value
 
 
@@ -109,7 +92,9 @@ def _narrow_scenario_files(folder: Path, text: str) -> dict[str, object]:
     """Drop the scenario files that were written for another environment than the first file, which ``--env`` replaces."""
     named = {}
     for name in parse_project(folder / PROJECT_FILE, text.encode()).scenarios:
-        loaded = load_scenarios(read_document(folder / name), path=name).value if (folder / name).is_file() else None
+        loaded = (
+            parse_scenarios(read_document(folder / name), path=str(folder / name)).value if (folder / name).is_file() else None
+        )
         named[name] = loaded.environment if loaded else ""
     first = next(iter(named.values()))
     others = [name for name, environment in named.items() if environment and environment != first]

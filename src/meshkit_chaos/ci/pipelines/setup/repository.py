@@ -10,15 +10,16 @@ from msgspec import Struct, structs
 
 from meshkit_chaos.base.errors import UsageError
 from meshkit_chaos.base.git import git_output
+from meshkit_chaos.ci.needs import list_project_needs
 from meshkit_chaos.ci.pipelines.platforms.interface import CiPlatform
 from meshkit_chaos.ci.pipelines.platforms.registry import PLATFORMS
 from meshkit_chaos.ci.pipelines.settings import PipelineSettings, validate_settings
+from meshkit_chaos.environments.needs import privileges_of
 from meshkit_chaos.notify.routes.loader import load_routing
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription, SecretSource
 from meshkit_chaos.scenario.environment.settings import SecretRef
 from meshkit_chaos.scenario.environment_kinds.registry import is_deployed, is_virtual
-from meshkit_chaos.scenario.input_files import build_document_error, load_environment_if_valid, read_document
-from meshkit_chaos.scenario.loading import load_scenarios
+from meshkit_chaos.scenario.input_files import build_document_error, load_environment_if_valid, parse_scenarios, read_document
 from meshkit_chaos.scenario.project.settings import Cluster, ProjectSettings, is_file_name
 
 
@@ -51,7 +52,7 @@ def find_secret_files(environment: EnvironmentDescription) -> tuple[str, ...]:
     return tuple(dict.fromkeys(reference.file for reference in _find_secret_references(environment) if reference.file))
 
 
-def _check_secret_names(names: tuple[str, ...], path: Path, platform: str) -> None:
+def _check_secret_names(names: tuple[str, ...], path: Path | str, platform: str) -> None:
     """Raise UsageError if the CI platform does not allow one of these secret names from the file ``path``."""
     for name in names:
         if hint := PLATFORMS[platform].secret_name_problem(name):
@@ -89,6 +90,8 @@ def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapp
         else load_environment_secrets(tuple(folder / name for name in environments), platform.name)
     )
     channels = load_route_secrets(project, platform.name) if project.routes else ()
+    nightly, compared = project.all_environments or ("",), list(filter(None, [options.get("compare")]))
+    needs = {name: tuple(list_project_needs(project, [name])) for name in (*nightly, *compared)}
     settings = PipelineSettings(
         project=structs.replace(project, clusters=clusters),
         secrets=tuple(name for name in channels if name != platform.job_token),
@@ -97,9 +100,18 @@ def build_settings(platform: CiPlatform, project: ProjectSettings, options: Mapp
         lfs=bool(git_output(folder, "grep", "--untracked", "-l", "filter=lfs", "--", ":(glob)**/.gitattributes")),
         needs_tags=any(_upgrades_from_release(folder / name) for name in environments),
         has_running_system=any(_is_running(folder, name) for name in environments),
+        privileges=privileges_of(need for name in nightly for need in needs[name]),
+        compare_privileges=privileges_of(need for name in compared for need in needs[name]),
+        needs=tuple(needs.items()),
         submodules=(folder / ".gitmodules").is_file(),
         **(_follow_up_schedules(project.schedule) | {name: value for name, value in options.items() if value}),
     )
+    _check_secret_names(
+        (*settings.install_secrets, *settings.login_secrets), "--install-secret and --login-secret", platform.name
+    )
+    if platform.job_token in settings.install_secrets:
+        hint = "create a secret with a token that can read the package or its repository"
+        raise UsageError(f"--install-secret {platform.job_token}: in some jobs, that token may write", hint=hint)
     _check_platform_support(platform, settings)
     _check_separate_secrets(settings)
     return validate_settings(settings)
@@ -128,9 +140,11 @@ def nightly_environments(project: ProjectSettings) -> tuple[str, ...]:
     """Return the project's environments, or else those that its valid scenario files name."""
     if project.all_environments:
         return project.all_environments
-    existing = (name for name in project.scenarios if (project.folder / name).is_file())
-    files = (load_scenarios(read_document(project.folder / name), path=name).value for name in existing)
-    return tuple(dict.fromkeys(str(Path(one.path).parent / one.environment) for one in files if one and one.environment))
+    existing = {name: path for name in project.scenarios if (path := project.folder / name).is_file()}
+    files = {name: parse_scenarios(read_document(path), path=str(path)).value for name, path in existing.items()}
+    return tuple(
+        dict.fromkeys(str(Path(name).parent / file.environment) for name, file in files.items() if file and file.environment)
+    )
 
 
 def _with_environment_secrets(cluster: Cluster, project: ProjectSettings, platform: CiPlatform) -> Cluster:
@@ -156,6 +170,12 @@ def _check_platform_support(platform: CiPlatform, settings: PipelineSettings) ->
 
 def _check_separate_secrets(settings: PipelineSettings) -> None:
     """Raise UsageError if the scenario jobs would get a secret that writes to the history. Clusters have their own values."""
+    trusted = ("CHAOS_GIT_TOKEN", *settings.history_secrets, *settings.secrets)
+    if given := [name for name in (*settings.install_secrets, *settings.login_secrets) if name in trusted]:
+        raise UsageError(
+            f"{given[0]} is a secret of the history or of a channel, so the jobs that run your code must not get it",
+            hint="create another secret for installing and logging in",
+        )
     shared = [name for name in settings.run_secrets if name in settings.history_secrets]
     if shared and not settings.project.clusters:
         raise UsageError(

@@ -193,7 +193,7 @@ def _build_run_view(results: Results, record: Record, folder: str, verdict: Verd
         invocation=single,
         runs=(build_run_report(record, verdict),),
         file=results.started.file,
-        env_option=results.started.env_option,
+        target_options=results.started.target_options,
     )
     return build_run_views(report)[0]
 

@@ -216,6 +216,7 @@ class AttachedEnvironment:
             values={name: spec.values for name, spec in self._specs.items()},
             location=lambda _: HOST_LOCATION,
             http=self._client,
+            tls=(self._description.tls, Path(self._description.path).parent),
             secrets=self.secrets,
             may_run=self._may_run,
             folder=_working_directory(self._description),

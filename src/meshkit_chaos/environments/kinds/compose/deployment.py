@@ -41,8 +41,10 @@ from meshkit_chaos.environments.kinds.compose.project.shared_data import (
     find_missing_sources,
     with_copies,
 )
+from meshkit_chaos.environments.kinds.compose.proxies import Gateways, add_proxy_hosts, read_gateways
 from meshkit_chaos.environments.kinds.compose.state import (
     binaries_directory,
+    proxy_host,
     specs_by_service,
 )
 from meshkit_chaos.environments.kinds.compose.survey.project import Survey
@@ -130,6 +132,8 @@ class _Isolation(Struct, frozen=True, kw_only=True):
     copies: tuple[DataCopy, ...] = ()
     shared: tuple[str, ...] = ()
     kept_ports: tuple[int, ...] = ()
+    gateways: dict[str, Gateways] = {}
+    """The addresses of each proxy, by its host name."""
 
 
 class ProjectDeployment:
@@ -182,6 +186,26 @@ class ProjectDeployment:
             raise EnvironmentProblem(f"{place.source} could not be copied within {within}", hint=hint) from None
         self._isolation.write("project", _Isolation(copies=tuple(copies), shared=survey.shared, kept_ports=survey.kept_ports))
 
+    async def create_proxy_networks(self, location: EngineLocation) -> dict[str, Gateways]:
+        """Create the networks of the services that have a proxy, and return their gateways by service."""
+        if not (proxied := self._state.description.all_proxies):
+            return {}
+        model, services = await self._build_model(location, self.versions.state_of(self._state.members[0].name), joining=False)
+        await self._project.create_networks(model, [services[name] for name in proxied])
+        await self._record_volumes(model, "of-proxied")
+        for name in proxied:  # it is created again, with the host names of the proxies
+            await self._containers.engine.remove_container((await self._containers.require(name)).id)
+        self._containers.forget_listing()
+        gateways = {name: await read_gateways(self._containers.engine, model, services[name]) for name in proxied}
+        by_host = {proxy_host(name): addresses for name, addresses in gateways.items()}
+        self._isolation.write("project", structs.replace(self._isolation.all()["project"], gateways=by_host))
+        return gateways
+
+    def proxy_addresses(self) -> dict[str, str]:
+        """Return an IP address for the host name of each proxy."""
+        gateways = self._isolation.all().get("project", _Isolation()).gateways
+        return {host: next(iter(addresses.values())).partition("/")[0] for host, addresses in gateways.items()}
+
     async def up(self, location: EngineLocation, *, joining: str = "") -> None:
         """Start all Compose services, or only the member that is ``joining`` its cluster again.
 
@@ -233,6 +257,7 @@ class ProjectDeployment:
             original=original,
             kept_ports=isolation.kept_ports,
         )
+        add_proxy_hosts(run_model, isolation.gateways)
         services = {one.alias: run_service_name(key, origins[key]) for key, one in changes.items()}
         for spec in versioned.values():
             run_model["services"][services[spec.name]]["image"] = spec.values[IMAGE_NAME]

@@ -22,6 +22,7 @@ from meshkit_chaos.environments.kinds.compose.engine.addresses import locate_eng
 from meshkit_chaos.environments.kinds.compose.engine.client import DockerEngine, detect_engine
 from meshkit_chaos.environments.kinds.compose.engine.containers import Container
 from meshkit_chaos.environments.kinds.compose.engine.logs import collect_container_logs
+from meshkit_chaos.environments.kinds.compose.engine.podman import describe_faults_beyond_podman, require_health_checks_to_run
 from meshkit_chaos.environments.kinds.compose.environment import ComposeEnvironment
 from meshkit_chaos.environments.kinds.compose.faults.requirements import (
     describe_unsupported_faults,
@@ -34,6 +35,7 @@ from meshkit_chaos.environments.kinds.compose.faults.requirements import (
 from meshkit_chaos.environments.kinds.compose.members.versions import prepare_versions, warn_about_mounts
 from meshkit_chaos.environments.kinds.compose.project.commit_images import build_relocated_images, find_sources
 from meshkit_chaos.environments.kinds.compose.project.runner import ComposeProject
+from meshkit_chaos.environments.kinds.compose.proxies import require_local_networks
 from meshkit_chaos.environments.kinds.compose.state import (
     open_containers,
     project_name_for_marker,
@@ -51,6 +53,7 @@ from meshkit_chaos.environments.kinds.driver import (
     ProjectSources,
     StandingEnvironment,
 )
+from meshkit_chaos.environments.needs import Need
 from meshkit_chaos.environments.risks import weigh_concerns
 from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, save_state
@@ -93,11 +96,8 @@ class ComposeDriver(Driver):
         plan, image = request.plan, compose_settings_of(request.description).helper_image
         async with aclosing(DockerEngine(await detect_engine())) as engine:
             state = resolve_state(request, engine.variables)
-            if (await locate_engine(engine)).remote and any(spec.builds for spec in state.members):
-                raise EnvironmentProblem(
-                    f"local binaries cannot be mounted into containers on the remote Docker host {engine.name}",
-                    hint="copy the binary into the image, using `build` in the Compose service",
-                )
+            await _require_mountable_binaries(engine, state)
+            await require_local_networks(engine, state)
             project = ComposeProject(state)
             survey = await survey_project(engine, state, project, [plan] if plan else [])
             if survey.problems:
@@ -198,8 +198,12 @@ class ComposeDriver(Driver):
         assert isinstance(environment, ComposeEnvironment)
         return await collect_container_logs(environment.containers, into, environment.secrets.redactor)
 
+    def list_deployment_needs(self, description: EnvironmentDescription) -> Iterable[Need]:
+        """Name the Engine for CI jobs. ``review_deployment`` and ``prepare`` check it, when they examine the project."""
+        return () if compose_settings_of(description).project else (Need("a Compose project", ("docker",)),)
+
     def find_unsupported_faults(self, plan: Plan) -> list[str]:
-        """Return the reasons why the kernel of the Docker host cannot inject the network faults of a run's plan.
+        """Return the reasons why the Engine, or the kernel of its host, cannot inject the faults of a run's plan.
 
         The ``plan`` command calls this too, and must run nothing that a YAML file names. A custom helper image is therefore
         only tested by ``prepare``.
@@ -209,6 +213,10 @@ class ComposeDriver(Driver):
             async with aclosing(DockerEngine(await detect_engine())) as engine:
                 return list(describe_unsupported_faults(plan, await self._missing_kernel_features(engine, HELPER_IMAGE)))
 
+        if reasons := list(dict.fromkeys(describe_faults_beyond_podman(plan))):
+            with suppress(EnvironmentProblem):  # `plan` also works without an Engine
+                if asyncio.run(_is_podman()):
+                    return reasons
         if not list_network_faults(plan) or compose_settings_of(plan.environment).helper_image != HELPER_IMAGE:
             return []
         try:
@@ -258,15 +266,20 @@ def _dry_run_state(description: EnvironmentDescription, engine: Mapping[str, str
     return resolve_state(request, engine)
 
 
+async def _is_podman() -> bool:
+    async with aclosing(DockerEngine(await detect_engine())) as engine:
+        return await engine.is_podman()
+
+
 async def _review(plans: Sequence[Plan]) -> DeploymentReview:
-    """Examine the project for ``plan``. That command also works on a machine without Docker."""
+    """Examine the project for ``plan``."""
     description = plans[0].environment
     async with AsyncExitStack() as stack:
         try:
             engine = await stack.enter_async_context(aclosing(DockerEngine(await detect_engine())))
             await engine.request("GET", "/_ping")
         except EnvironmentProblem as error:
-            return DeploymentReview(warnings=[f"the Compose project was not checked: {error.message}"])
+            return DeploymentReview(problems=[error.with_hint])
         state = _dry_run_state(description, engine.variables)
         try:
             if compose_settings_of(description).project:
@@ -275,10 +288,20 @@ async def _review(plans: Sequence[Plan]) -> DeploymentReview:
                 risks = await find_restart_risks(engine, found, [spec.name for spec in state.members if not spec.once], plans)
                 problems, warnings = weigh_concerns(risks, description)
                 return DeploymentReview(problems=[one.with_hint for one in problems], warnings=warnings)
+            await _require_mountable_binaries(engine, state)
+            await require_local_networks(engine, state)
             survey = await survey_project(engine, state, ComposeProject(state, dry_run=True), plans)
         except EnvironmentProblem as error:
             return DeploymentReview(problems=[error.with_hint])
     return DeploymentReview(problems=[one.with_hint for one in survey.problems], warnings=survey.warnings, notes=survey.notes)
+
+
+async def _require_mountable_binaries(engine: DockerEngine, state: EnvironmentState) -> None:
+    if any(spec.builds for spec in state.members) and (await locate_engine(engine)).remote:
+        raise EnvironmentProblem(
+            f"local binaries cannot be mounted into containers on the remote Docker host {engine.name}",
+            hint="copy the binary into the image, using `build` in the Compose service",
+        )
 
 
 async def _require_containers(engine: DockerEngine, state: EnvironmentState) -> dict[str, Container]:
@@ -290,6 +313,7 @@ async def _require_containers(engine: DockerEngine, state: EnvironmentState) -> 
         if any(name.rpartition("-")[2].isdigit() for name in found):
             hint += "; if Compose has renumbered replicas, list these names under `members`"
         raise EnvironmentProblem(f"project {containers.project} has no container for {', '.join(missing)}", hint=hint)
+    await require_health_checks_to_run(engine, {name: one.facts["Config"].get("Healthcheck") for name, one in found.items()})
     return found
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Collection, Iterable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 import httpx2
@@ -22,8 +23,9 @@ from meshkit_chaos.environments.binaries.version_overrides import settings_of
 from meshkit_chaos.environments.commands import allowlist
 from meshkit_chaos.environments.commands.allowlist import Allowlist
 from meshkit_chaos.environments.commands.member import CommandRunner
-from meshkit_chaos.environments.commands.processes import MARKER_VARIABLE
+from meshkit_chaos.environments.commands.processes import MARKER_VARIABLE, kill_all
 from meshkit_chaos.environments.commands.subprocess import CommandResult, Ledger, kill_orphaned_commands
+from meshkit_chaos.environments.kinds.compose import proxies
 from meshkit_chaos.environments.kinds.compose.deployment import ProjectDeployment
 from meshkit_chaos.environments.kinds.compose.engine.addresses import ContainerRoutes
 from meshkit_chaos.environments.kinds.compose.engine.client import DockerEngine, build_docker_env
@@ -75,6 +77,7 @@ from meshkit_chaos.environments.members.limits import OUTSIDE_LIMIT
 from meshkit_chaos.environments.members.membership import MembershipClient, drain
 from meshkit_chaos.environments.network.http_clients import member_client
 from meshkit_chaos.environments.protocol import WorkloadClient
+from meshkit_chaos.environments.proxy.client import Proxies, is_proxy_call
 from meshkit_chaos.environments.risks import require_accepted
 from meshkit_chaos.environments.secrets.resolution import Secrets, save_credentials
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, ports_of, save_state
@@ -107,7 +110,7 @@ from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settin
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration
 from meshkit_chaos.slo.probe import ReadyCheck
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted
+from meshkit_chaos.verdict.journal.events import MemberUp, ProblemNoted, RequestsCounted
 
 
 class ComposeEnvironment:
@@ -152,6 +155,8 @@ class ComposeEnvironment:
         project = project or ComposeProject(state)
         self.secrets.redactor.include(project.redactor)
         self._deployment = ProjectDeployment(state, folder, containers, project)
+        self._routes.proxy_addresses |= self._deployment.proxy_addresses()
+        self._proxies = Proxies(description, folder, partial(proxies.find_direct_sockets, containers, state))
         self._prepared_versions, self._replacements = versions or {}, ReplacementContainers(containers, description)
         self.member_versions = self._replacements if self._settings.project else self._deployment.versions
         self.old_version = settings_of(description, "old")
@@ -193,6 +198,7 @@ class ComposeEnvironment:
             self.state = structs.replace(self.state, binaries=binaries)
             save_state(self._folder, self.state)
         await self._deployment.isolate(self._survey)
+        await self._start_proxies()
         await self._deployment.up(await self._routes.location())
         if self._plan is not None and has_upgrade(self._plan.scenario):
             require_replaceable(await self.containers.all(), self.capabilities().members)
@@ -204,8 +210,20 @@ class ComposeEnvironment:
             await self._links.prestart_helpers(unlisted=affects_everyone(self._plan))
         if self._plan is not None and uses_action(self._plan, "hit-process"):
             await _gather_fail_fast(table.running() for table in self._processes.values())
+        for service in self._description.all_proxies:
+            await self._proxies.wait_for_service(service, self._settings.within)
         await self._incidents.note_deployment()
         return await self.members()
+
+    async def _start_proxies(self) -> None:
+        for service, gateways in (await self._deployment.create_proxy_networks(await self._routes.location())).items():
+            launch = proxies.build_launch(service, gateways, self.state, self._folder)
+            process = await self._proxies.start(launch, marker=self.marker, module=proxies.MAIN_MODULE)
+            process.returncode = 0  # it may outlive this process, and the teardown finds it by its marker
+        self._routes.proxy_addresses |= self._deployment.proxy_addresses()
+
+    async def count_requests(self) -> list[RequestsCounted]:
+        return await self._proxies.count_requests()
 
     async def _run_setup_clients(self) -> None:
         """Run the one-off clients when the members are ready. Members may need them for that, so the wait is shortened."""
@@ -401,6 +419,8 @@ class ComposeEnvironment:
     async def _change_condition(self, call: Impose | Lift, spec: MemberSpec) -> None:
         """Apply (``Impose``) or revert (``Lift``) a limit, a signal to one process or a user-defined action."""
         match call:
+            case _ if is_proxy_call(call):
+                await self._proxies.change(call)
             case Impose(condition=limit) if condition_name(limit) in RESOURCES:
                 await self._limits.impose(spec.name, call.layer, limit)
             case Lift() if call.condition in RESOURCES:
@@ -423,14 +443,14 @@ class ComposeEnvironment:
 
     async def observe(self) -> dict[str, MemberState]:
         """Return each member's current state, with its active faults. A member without a container is down."""
-        links = await self._links.read_active_layers()
+        links, proxy_faults = await self._links.read_active_layers(), await self._proxies.readings()
         listed = await (await self._build_membership_client()).membership() if self._description.membership is not None else {}
         found, states = await self.containers.all(), {}
         self._addresses.remember(found)
         self._unchecked = find_unchecked(found, self._were_healthy or ())
         for name, spec in self._specs.items():
             counts = links.get(name, {})
-            limits = self._limits.seen(name, found[name]) if name in found else {}
+            limits = (self._limits.seen(name, found[name]) if name in found else {}) | proxy_faults.get(name, {})
             states[name] = structs.replace(
                 build_member_state(self._state_of(name), spec, found.get(name)),
                 layers=tuple(sorted(counts)),
@@ -544,6 +564,7 @@ class ComposeEnvironment:
             location=lambda _: routes,
             locate=self.locate,
             http=member_client(self._description.tls, folder, connect=routes.connect),
+            tls=(self._description.tls, folder),
             secrets=self.secrets,
             may_run=self._may_run,
             folder=folder,
@@ -601,7 +622,9 @@ class ComposeEnvironment:
 
     async def teardown(self) -> tuple[str, ...]:
         """End leftover commands, remove the project unless it is managed externally, and describe what remains."""
-        return (*await self.quiesce(), *(() if self._settings.project else await self._deployment.remove()))
+        survivors = await asyncio.to_thread(kill_all, self.marker, within_s=2.0) if self._description.proxies else ()
+        running = (f"process {process.pid} ({process.member}) is still running" for process in survivors)
+        return (*running, *await self.quiesce(), *(() if self._settings.project else await self._deployment.remove()))
 
     async def close(self) -> None:
         await self._limits.close()

@@ -113,16 +113,24 @@ class HelperContainers:
         """
         request = uuid.uuid4().hex
         pattern = re.compile(f"{request} begins\n(.*){request} ends with ([0-9]+)\n", re.DOTALL)
-        received = b""
+        received = bytearray()
+
+        def find_response() -> re.Match[str] | None:
+            return pattern.search(strip_frame_headers(bytes(received)).decode(errors="replace"))
+
         try:
-            async with asyncio.timeout(_TIMEOUT_S), self._engine.attach(name) as stream:
-                await stream.write(f"{request} {line}\n".encode())
-                while (matched := pattern.search(strip_frame_headers(received).decode(errors="replace"))) is None:
-                    if not (chunk := await stream.read(2**16)):
-                        raise EnvironmentProblem(f"the container {name} exited before it responded")
-                    received += chunk
+            async with asyncio.timeout(_TIMEOUT_S):
+                if await self._engine.is_podman():  # it closes a container's stdin for good when a client detaches
+                    await self._engine.execute(name, {"Cmd": ["sh", "-c", self._job.script, "helper", request, line]}, received)
+                else:
+                    async with self._engine.attach(name) as stream:
+                        await stream.write(f"{request} {line}\n".encode())
+                        while find_response() is None and (chunk := await stream.read(2**16)):
+                            received += chunk
         except TimeoutError:
             raise EnvironmentProblem(f"the container {name} did not respond within {_TIMEOUT_S} s") from None
+        if (matched := find_response()) is None:
+            raise EnvironmentProblem(f"the container {name} exited before it responded")
         if matched[2] != "0":
             lines = matched[1].splitlines() or ["nothing"]
             reason = next((line for line in lines if "Error" in line), lines[-1])  # nft goes on to quote all its input

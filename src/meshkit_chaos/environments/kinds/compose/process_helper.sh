@@ -20,8 +20,15 @@ send() {
   [ "${20}" != "$started" ] || kill -s "$signal" "$pid" || [ ! -e "/proc/$pid" ]
 }
 
-while read -r request line; do
-  echo "$request begins"
-  eval "$line" 2>&1 </dev/null
-  echo "$request ends with $?"
-done
+# Runs the line $2 of the request $1.
+respond() {
+  echo "$1 begins"
+  eval "$2" 2>&1 </dev/null
+  echo "$1 ends with $?"
+}
+
+if [ $# != 0 ]; then # a single request, by `docker exec`
+  respond "$@"
+  exit
+fi
+while read -r request line; do respond "$request" "$line"; done

@@ -26,9 +26,12 @@ from meshkit_chaos.scenario.environment.model import (
     MemberDescription,
     ProgramDescription,
 )
+from meshkit_chaos.scenario.environment.settings import proxy_templates
 from meshkit_chaos.scenario.environment_kinds.compose.kind import compose_settings_of
 from meshkit_chaos.scenario.lint.template_names import address_templates
 
+_FIRST_PROXY_PORT: Final = 31_870
+"""Proxies listen on addresses that belong to one run, so all runs can use the same ports."""
 _ENGINE_PREFIX: Final = "engine."
 """The prefix, in every member's template values, of the variables that selected the Engine."""
 
@@ -72,6 +75,11 @@ def open_containers(engine: DockerEngine, state: EnvironmentState) -> ProjectCon
     return ProjectContainers(engine, project_name_of(state), names, renamed_services(state))
 
 
+def proxy_host(service: str) -> str:
+    """Return the host name of a service's proxy. The top-level domain is reserved for private use."""
+    return f"{service}.proxy.internal"
+
+
 def binaries_directory(folder: Path, version: str = "") -> Path:
     """Return the directory for the verified copies of the binaries that are mounted into containers."""
     return folder.absolute() / f"binaries-{version}".removesuffix("-")
@@ -92,6 +100,8 @@ def resolve_state(request: EnvironmentRequest, engine: Mapping[str, str]) -> Env
     shared |= {f"binary.{name}": str(binaries_directory(request.folder) / name) for name in description.binaries}
     for other in description.others:
         shared |= address_templates(other, other.name, ports[other.name])
+    for port, service in enumerate(description.all_proxies, start=_FIRST_PROXY_PORT):
+        shared |= proxy_templates(service, proxy_host(service), port)
     values = {
         name: shared
         | {"member.name": name, "member.host": name, "member.container": name, "member.index": str(index)}

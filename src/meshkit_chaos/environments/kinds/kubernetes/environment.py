@@ -68,6 +68,7 @@ from meshkit_chaos.environments.kinds.kubernetes.state import (
 )
 from meshkit_chaos.environments.members.checks import role_holders
 from meshkit_chaos.environments.members.membership import drain
+from meshkit_chaos.environments.members.requests import network_checks
 from meshkit_chaos.environments.protocol import WorkloadClient
 from meshkit_chaos.environments.risks import require_accepted
 from meshkit_chaos.environments.secrets.resolution import Secrets, save_credentials
@@ -207,6 +208,10 @@ class KubernetesEnvironment:
         for where, message in (await find_partly_probed_services(api, mesh, [plan])).items():
             self.scope.incidents.note(where, message)
         self._were_ready = {member: pod.ready_containers for member, pod in pods.items()}
+        self._checker.forwarded_ports.forget()
+        for note in await self._checker.choose_routes(network_checks(self._description, [plan.scenario])):
+            logger.warning(note)
+            self.scope.incidents.note("connections", note)
         if ClusterNeed.UPGRADE in needs:
             await self.member_versions.prepare()
         if ClusterNeed.MEMORY in needs:
@@ -462,6 +467,8 @@ class KubernetesEnvironment:
             await self.scope.pods.until(member, lambda pod: pod is not None and pod.ready)
             while ready is not None and not last.ok:
                 last = await self.check(member, ready.check, self._timeout_for_check(ready.check))
+                if not last.ok and not self._were_ready:  # no run has chosen the routes, as during a deployment
+                    await self._checker.choose_routes([ready.check])
                 await asyncio.sleep(0 if last.ok else _POLL_INTERVAL_S)
 
     async def wait_for_health_checks(self) -> None:

@@ -100,6 +100,7 @@ class MemberChecker:
             values=values,
             location=lambda member: self._route(member, origin)[0],
             http=self._route(next(iter(values)), origin)[1].seeing,
+            tls=self._default_clients.tls,
             secrets=self._secrets,
             may_run=self.may_run,
             folder=Path(self._description.path).parent,

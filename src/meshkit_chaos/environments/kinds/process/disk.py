@@ -11,6 +11,7 @@ import fcntl
 import os
 import re
 import shutil
+import stat
 import struct
 import subprocess
 from collections.abc import Iterator
@@ -18,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.environments.commands.helper_timeouts import waiting_steps
 
 _LOOP: Final = Path("/dev/loop-control")
 _MOUNTS: Final = Path("/proc/self/mountinfo")
@@ -113,6 +115,19 @@ def sync_own_change(folder: Path, descriptor: int | None = None) -> None:
             os.fsync(directory if descriptor is None else descriptor)
 
 
+def empty_page_cache(folder: Path) -> None:
+    """Sync a disk's files and drop them from the page cache, unless the disk may lose power, which a sync would spoil."""
+    if _volume(folder).is_mount():
+        return
+    for _, _, names, directory in os.fwalk(folder):
+        for name in names:
+            with contextlib.suppress(OSError):  # it is gone, or is no regular file
+                if stat.S_ISREG(os.lstat(name, dir_fd=directory).st_mode):
+                    with os.fdopen(os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory), "rb") as file:
+                        os.fdatasync(file)
+                        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
 def _image(folder: Path) -> Path:
     return folder.with_name(f"{folder.name}.image")
 
@@ -149,20 +164,18 @@ def _locked(parent: Path) -> Iterator[int]:
 
 def _run(lock: int, *argv: str | Path) -> None:
     """Run a system command that holds ``lock``. It has its own session, so Ctrl-C does not interrupt it. Raises OSError."""
-    try:
-        result = subprocess.run(
-            argv,
-            env={"PATH": _PATH},
-            capture_output=True,
-            check=False,
-            timeout=_TIMEOUT_S,
-            pass_fds=(lock,),
-            start_new_session=True,
-        )
-    except subprocess.TimeoutExpired as error:
-        raise OSError(str(error)) from error
-    if result.returncode:
-        raise OSError(result.stderr.decode(errors="replace").strip() or f"{argv[0]} exited with code {result.returncode}")
+    with subprocess.Popen(
+        argv, env={"PATH": _PATH}, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, pass_fds=(lock,), start_new_session=True
+    ) as process:
+        for step_s in waiting_steps(process.pid, _TIMEOUT_S):
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                _, errors = process.communicate(timeout=step_s)
+                break
+        else:
+            process.kill()
+            raise OSError(f"{argv[0]} did not finish within {_TIMEOUT_S:g} s")
+    if process.returncode:
+        raise OSError(errors.decode(errors="replace").strip() or f"{argv[0]} exited with code {process.returncode}")
 
 
 def has_disk(folder: Path) -> bool:

@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.base.errors import CannotRun
 from meshkit_chaos.environments.binaries.installed import needs_both_versions
 from meshkit_chaos.environments.commands.processes import DATA_PREFIX, find_marked, kill_all
 from meshkit_chaos.environments.kinds.driver import Driver, EnvironmentRequest, StandingEnvironment
 from meshkit_chaos.environments.kinds.process.environment import ProcessEnvironment
-from meshkit_chaos.environments.kinds.process.impairments import describe_unsupported_faults
 from meshkit_chaos.environments.kinds.process.shared_memory import SharedMemoryTracker
 from meshkit_chaos.environments.members.logs import collect_logs
-from meshkit_chaos.environments.network.isolated.client import require_network_support
+from meshkit_chaos.environments.needs import Need
 from meshkit_chaos.environments.protocol import Environment
 from meshkit_chaos.environments.state import EnvironmentState
-from meshkit_chaos.plan import Plan
 from meshkit_chaos.plan.permissions import destructive_actions
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
+from meshkit_chaos.scenario.model import Scenario
 from meshkit_chaos.verdict.journal.events import LogCollected, ProblemNoted
 
 _KILL_TIMEOUT_S: Final = 2.0
@@ -34,6 +32,7 @@ class ProcessDriver(Driver):
     local = True
 
     def prepare_deployment(self, request: EnvironmentRequest) -> StandingEnvironment:
+        planned = destructive_actions(request.plan.scenario) if request.plan is not None else {}
         return ProcessEnvironment.prepare(
             request.folder,
             request.description,
@@ -42,7 +41,7 @@ class ProcessDriver(Driver):
             overrides=request.variables,
             may_run=request.may_run,
             both_versions=needs_both_versions(request.description, request.plan),
-            may_lose_power=request.plan is not None and "discard-unsynced" in destructive_actions(request.plan.scenario),
+            may_lose_power="discard-unsynced" in {*planned, *request.actions},
         )
 
     def open(self, state: EnvironmentState, folder: Path) -> StandingEnvironment:
@@ -68,23 +67,15 @@ class ProcessDriver(Driver):
     async def collect_logs(self, environment: StandingEnvironment, into: Path) -> list[LogCollected | ProblemNoted]:
         return collect_logs(environment.state, into, redactor=environment.secrets.redactor)
 
-    def require_deployable(self, description: EnvironmentDescription) -> None:
-        if description.network is not None:
-            require_network_support(description.network)
+    def list_deployment_needs(self, description: EnvironmentDescription) -> Iterable[Need]:
+        from meshkit_chaos.environments.kinds.process import needs  # noqa: PLC0415  # the watchdog never needs it
 
-    def find_deployment_problems(self, description: EnvironmentDescription) -> Iterator[str]:
-        """Yield the reason if this machine cannot create the members' isolated network.
+        return needs.list_deployment_needs(description)
 
-        Only the netem backend is tested, because many kernels lack it.
-        """
-        if description.network is not None and description.network.backend == "netem":
-            try:
-                self.require_deployable(description)
-            except CannotRun as error:
-                yield f"the isolated network of {description.name} is not possible on this machine: {error.message}"
+    def list_scenario_needs(self, description: EnvironmentDescription, scenario: Scenario) -> Iterable[Need]:
+        from meshkit_chaos.environments.kinds.process import needs  # noqa: PLC0415  # the watchdog never needs it
 
-    def find_unsupported_faults(self, plan: Plan) -> Iterable[str]:
-        return describe_unsupported_faults(plan)
+        return needs.list_scenario_needs(description, scenario)
 
     def needs_environment_client(self, description: EnvironmentDescription) -> bool:
         """Return whether members can be scraped only through the environment's own HTTP client.

@@ -43,6 +43,7 @@ from meshkit_chaos.environments.kinds.process.launcher import (
     spawn,
     verify_running_binaries,
 )
+from meshkit_chaos.environments.kinds.process.proxies import build_launch, find_direct_sockets
 from meshkit_chaos.environments.kinds.process.signals import MemberProcesses
 from meshkit_chaos.environments.kinds.process.startup import (
     NO_TIME,
@@ -57,6 +58,8 @@ from meshkit_chaos.environments.members.checks import role_holders
 from meshkit_chaos.environments.members.membership import MembershipClient, drain
 from meshkit_chaos.environments.network.isolated.client import IsolatedNetwork, Streams
 from meshkit_chaos.environments.protocol import WorkloadClient
+from meshkit_chaos.environments.proxy.bypass import DirectSockets
+from meshkit_chaos.environments.proxy.client import Proxies, is_proxy_call
 from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, load_owned_state, ports_of, save_state
 from meshkit_chaos.faults import (
@@ -82,7 +85,7 @@ from meshkit_chaos.scenario.environment.model import EnvironmentDescription, Rea
 from meshkit_chaos.scenario.yaml.bindings import field_default
 from meshkit_chaos.slo import Check, CheckResult, Duration
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.verdict.journal.events import MemberUp
+from meshkit_chaos.verdict.journal.events import MemberUp, RequestsCounted
 
 
 async def fetch_link_layers(
@@ -129,6 +132,7 @@ class ProcessEnvironment:
         """Where the output of each member's latest process begins. Earlier output does not explain its failure."""
         self._conditions = MemberConditions(Path(data), marker, description, self._processes.running, access=self)
         self._network: IsolatedNetwork | None = None
+        self._proxies = Proxies(description, Path(data), self._find_direct_sockets)
         self._installs_both_versions = False
         self.member_versions, self.old_version = InstalledVersions(Path(data)), settings_of(description, "old")
         self._checker = MemberChecker(description, Path(data), marker=marker, secrets=self.secrets, may_run=may_run)
@@ -155,9 +159,12 @@ class ProcessEnvironment:
         environment = cls(marker=marker, data=data, description=description, may_run=may_run)
 
         def resolve() -> EnvironmentState:
-            from meshkit_chaos.environments.kinds.process.specs import resolve_state  # noqa: PLC0415  # the watchdog never needs it
+            from meshkit_chaos.environments.kinds.process import programs, specs  # noqa: PLC0415  # the watchdog never needs them
 
-            state = resolve_state(description, environment_id=environment_id, marker=marker, overrides=overrides, data=data)
+            programs.require_programs(description, overrides, data)
+            state = specs.resolve_state(
+                description, environment_id=environment_id, marker=marker, overrides=overrides, data=data
+            )
             save_state(folder, state)
             return state
 
@@ -224,12 +231,13 @@ class ProcessEnvironment:
         await asyncio.to_thread(issue_certificates, self._description, Path(self.data_folder), self._specs.values())
         await self._install_binaries()
         await self._start_network()
+        await self._start_proxies()
         disks = [Path(spec.folder) for spec in self._specs.values() if spec.disk and self._may_lose_power]
         for disk in disks:
             prepare_for_power_loss(disk)
         steps = StartSteps(
             start=self._spawn,
-            until_ready=self._wait_until_ready,
+            until_ready=self._wait_until_reachable,
             until_done=self._wait_for_client_exit,
             has_exited=self._processes.has_exited,
         )
@@ -283,6 +291,24 @@ class ProcessEnvironment:
             process, _ = await self._network.start(network, variables=marker_variables(self.marker, SWITCH))
             self._processes.add(process)
 
+    async def _start_proxies(self) -> None:
+        for service in self._description.all_proxies:
+            launch = build_launch(self._specs[service], self.state)
+            async with self._checker.location_of(service).launch_prefix() as prefix:
+                self._processes.add(await self._proxies.start(launch, marker=self.marker, prefix=prefix))
+
+    async def _wait_until_reachable(self, spec: MemberSpec, spent: Duration) -> None:
+        """Wait until a member is ready and its proxy listens, because the programs that start next may call it at once."""
+        await self._wait_until_ready(spec, spent)
+        if spec.name in self._description.all_proxies:
+            await self._proxies.wait_for_service(spec.name, self._ready_timeout)
+
+    async def _find_direct_sockets(self, service: str) -> DirectSockets:
+        return await asyncio.to_thread(find_direct_sockets, self._specs[service], self.state, await self._processes.scan())
+
+    async def count_requests(self) -> list[RequestsCounted]:
+        return await self._proxies.count_requests()
+
     async def _running_with_digests(self) -> dict[str, tuple[MarkedProcess, ...]]:
         """Return each member's processes, after the digests of their binaries have been cached."""
         running = await self._processes.scan()
@@ -316,7 +342,7 @@ class ProcessEnvironment:
             case Shape() | Unshape():
                 await self._shape_links(call)
             case Impose() | Lift():
-                await self._conditions.change(call, spec)
+                await (self._proxies.change(call) if is_proxy_call(call) else self._conditions.change(call, spec))
             case RollOut() | EndRollout():
                 raise EnvironmentProblem("only a Kubernetes Deployment can roll out")
             case SelectVersion():
@@ -437,6 +463,7 @@ class ProcessEnvironment:
             *(self._conditions.seen(spec, running.get(name, ())) for name, spec in self._long_running.items())
         )
         conditions = dict(zip(self._long_running, readings, strict=True))
+        conditions |= {name: conditions[name] | faults for name, faults in (await self._proxies.readings()).items()}
         return {name: structs.replace(state, conditions=conditions.get(name, {})) for name, state in states.items()}
 
     async def observe_each(self) -> dict[str, MemberState | EnvironmentProblem]:

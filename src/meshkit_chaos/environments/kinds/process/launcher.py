@@ -20,7 +20,7 @@ from meshkit_chaos.environments.commands.processes import MarkedProcess
 from meshkit_chaos.environments.commands.tools import output_tail
 from meshkit_chaos.environments.kinds.process.directory import make_member_folder, open_log
 from meshkit_chaos.environments.kinds.process.procfs import stat_field
-from meshkit_chaos.environments.kinds.process.users import access_hint, account_to_switch_to
+from meshkit_chaos.environments.kinds.process.users import account_to_switch_to
 from meshkit_chaos.environments.network.isolated.client import LaunchPrefix
 from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec
@@ -183,10 +183,11 @@ def spawn(
                 extra_groups=switched.groups if switched is not None else None,
             )
     except OSError as error:
-        hint = access_hint(account, Path(spec.argv[0])) if account is not None else ""
-        raise EnvironmentProblem(
-            f"member {spec.name} cannot be started ({spec.argv[0]}): {error.strerror}", hint=hint
-        ) from error
+        from meshkit_chaos.environments.kinds.process.executables import require_startable  # noqa: PLC0415  # too heavy for the watchdog
+
+        if Path(spec.argv[0]).is_file():  # explains the failure of a program that could not be checked beforehand
+            require_startable(Path(spec.argv[0]), account=account)
+        raise EnvironmentProblem(f"member {spec.name} cannot be started ({spec.argv[0]}): {error.strerror}") from error
 
 
 def build_member_state(
@@ -248,4 +249,14 @@ def log_tail(spec: MemberSpec, redactor: Redactor, *, offset: int = 0) -> str:
         output = Path(spec.log).read_bytes()
     except OSError:
         return ""
-    return output_tail(redactor.data(output[offset:] if offset <= len(output) else output))  # the log may have been truncated
+    tail = output_tail(redactor.data(output[offset:] if offset <= len(output) else output))  # the log may have been truncated
+    return _describe_relative_argument(spec) + tail
+
+
+def _describe_relative_argument(spec: MemberSpec) -> str:
+    """Return the start of a hint if an argument names a file beside the environment file, which the member does not see."""
+    for word in spec.argv[1:]:
+        beside, own = (os.path.join(folder, word) for folder in (spec.values.get("environment.dir", spec.folder), spec.folder))  # noqa: PTH118  # as below
+        if os.path.isfile(beside) and not os.path.exists(own):  # noqa: PTH110, PTH113  # Path raises an error for a long word
+            return f"a member starts in its own directory, so write {word} as ${{environment.dir}}/{os.path.normpath(word)}; "
+    return ""

@@ -10,6 +10,7 @@ import importlib.util
 import os
 import random
 import re
+import shlex
 import shutil
 import socket
 import sys
@@ -27,7 +28,6 @@ from meshkit_chaos.environments.kinds.process.users import (
     Account,
     account_to_switch_to,
     can_reach_path,
-    require_usable_accounts,
 )
 from meshkit_chaos.environments.network.isolated.messages import assign_addresses
 from meshkit_chaos.environments.secrets.resolution import with_absolute_paths
@@ -47,7 +47,7 @@ from meshkit_chaos.scenario.environment.model import (
     MemberDescription,
     ProgramDescription,
 )
-from meshkit_chaos.scenario.environment.settings import certificate_templates
+from meshkit_chaos.scenario.environment.settings import certificate_templates, proxy_templates
 from meshkit_chaos.scenario.lint.template_names import address_templates
 
 HOST: Final = "127.0.0.1"
@@ -95,7 +95,9 @@ def find_binary(name: str, *, account: Account | None = None, variable: str = ""
     ``variable`` is the environment file's variable that names the program, for the error hint.
     """
     if os.sep in name:
-        found = name if Path(name).is_file() and os.access(name, os.X_OK) else None
+        found = name if Path(name).is_file() else None
+        if found and not os.access(found, os.X_OK):
+            raise EnvironmentProblem(f"{name} is not executable", hint=f"chmod +x {shlex.quote(name)}")
     else:
         candidates = [path for where in (lab_folder() or "", None, _SBIN_PATH) if (path := shutil.which(name, path=where))]
         found = next((path for path in candidates if can_reach_path(account, path)), candidates[0] if candidates else None)
@@ -105,6 +107,24 @@ def find_binary(name: str, *, account: Account | None = None, variable: str = ""
             hint=f"{program_install_hint(name)}, or give its full path{f' with --var {variable}=PATH' if variable else ''}",
         )
     return str(Path(found).absolute())
+
+
+def find_program(
+    word: str, description: EnvironmentDescription, values: Mapping[str, str], account: Account | None = None
+) -> str:
+    """Return the executable that the first word of a command names. Raises EnvironmentProblem.
+
+    A relative path starts at the environment file, unless it comes from ``--var``.
+    """
+    name, variable = render(word, values), _variable_name(word)
+    if os.sep in name and variable not in description.given:
+        name = str(Path(description.path).absolute().parent / name)
+    try:
+        return find_binary(name, account=account, variable=variable)
+    except EnvironmentProblem as error:
+        if os.sep in name or not any("PATH" in program.env for program in description.all_programs):
+            raise
+        raise EnvironmentProblem(f"{error.message} (the PATH under `env` is not searched)", hint=error.hint) from None
 
 
 def resolve_state(
@@ -139,7 +159,7 @@ def resolve_members(
     variables |= {f"binary.{name}": str(binary_copy_path(data, name)) for name in description.binaries}
     programs = description.all_programs
     names = [member.name for member in programs]
-    count = sum(len(member.ports) for member in programs)
+    count = sum(len(member.ports) for member in programs) + len(description.all_proxies)
     ports = iter(range(_PORTS.start, _PORTS.start + count) if description.network else free_ports(count))
     hosts = assign_addresses(marker, names) if description.network else dict.fromkeys(names, HOST)
     values = {
@@ -157,14 +177,12 @@ def resolve_members(
     for other in description.others:
         own = values[other.name]
         variables |= address_templates(other, own["member.host"], {name: own[f"member.port.{name}"] for name in other.ports})
+    for service in description.all_proxies:
+        variables |= proxy_templates(service, hosts[service], next(ports))
     values = {name: {**variables, **own} for name, own in values.items()}
     joined = joined_values(description, values)
     inherited = os.environ if environ is None else environ
-    for member in programs:  # programs first: a missing server also lacks its user
-        if not binary_name_of(member.command):
-            program = render(member.command[0], {**values[member.name], **joined})
-            find_binary(program, variable=_variable_name(member.command[0]))
-    require_usable_accounts((render(entry.user, variables) for entry in programs), data=Path(data))
+    description = with_variables(description, overrides)
     return tuple(build_member_spec(member, description, {**values[member.name], **joined}, inherited) for member in programs)
 
 
@@ -197,7 +215,7 @@ def build_member_spec(
     return MemberSpec(
         name=member.name,
         argv=(
-            argv[0] if binary else find_binary(argv[0], account=account, variable=_variable_name(member.command[0])),
+            argv[0] if binary else find_program(member.command[0], description, values, account),
             *argv[1:],
         ),
         env={"PATH": os.defpath, **inherited, **{name: render(text, values) for name, text in member.env.items()}},

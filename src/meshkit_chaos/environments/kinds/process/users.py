@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.base.errors import CannotRun
+from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.environments.commands.tools import user_install_hint
 from meshkit_chaos.environments.kinds.process.directory import Owner
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
@@ -105,14 +105,14 @@ def user_switch_unavailable_reason() -> str:
     return f"root lacks {', '.join(missing)} here" if missing else ""
 
 
-def access_hint(account: Account, program: Path) -> str:
-    """Return a hint that names the directory that keeps a user from a program, or an empty string if none does."""
-    blocked = _first_blocked_directory(account, program)
-    hint = (
-        f"user {account.name!r} has no access to {blocked}: move the program to a directory that all users can access, or set "
-        "`user: root` for this member"
-    )
-    return hint if blocked is not None else ""
+def require_access(account: Account, program: Path) -> None:
+    """Raise EnvironmentProblem if a user may not execute a program."""
+    for file in (program, program.resolve()):
+        if blocked := _first_blocked_directory(account, file) or (not _may_execute(account, file) and file):
+            raise EnvironmentProblem(
+                f"{program} cannot be started, because user {account.name!r} has no access to {blocked}",
+                hint="move the program to a directory that all users can access and run `chmod a+rx` on it, or change `user`",
+            )
 
 
 def can_reach_path(account: Account | None, file: str) -> bool:
@@ -122,9 +122,9 @@ def can_reach_path(account: Account | None, file: str) -> bool:
 
 def _first_blocked_directory(account: Account, folder: Path) -> Path | None:
     """Return the first ancestor of a path that the user may not traverse, or None. The path itself is not checked."""
-    for parent in reversed(folder.absolute().parents):
-        found = parent.stat()
-        execute_bit = 0o100 if found.st_uid == account.uid else 0o010 if found.st_gid in account.groups else 0o001
-        if not found.st_mode & execute_bit:
-            return parent
-    return None
+    return next((parent for parent in reversed(folder.absolute().parents) if not _may_execute(account, parent)), None)
+
+
+def _may_execute(account: Account, path: Path) -> bool:
+    found = path.stat()
+    return bool(found.st_mode & (0o100 if found.st_uid == account.uid else 0o010 if found.st_gid in account.groups else 0o001))

@@ -45,16 +45,17 @@ from meshkit_chaos.faults import (
 from meshkit_chaos.faults.actions import EndRollout, RollOut, Stop
 from meshkit_chaos.plan import Capabilities
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription, SimulatedMesh
-from meshkit_chaos.scenario.environment.settings import certificate_templates
+from meshkit_chaos.scenario.environment.settings import certificate_templates, proxy_templates
 from meshkit_chaos.scenario.lint.template_names import address_templates
 from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
-from meshkit_chaos.slo.probe import ReadyCheck
+from meshkit_chaos.slo.probe import ReadyCheck, may_be_load_balanced
 from meshkit_chaos.slo.workload import Workload
-from meshkit_chaos.verdict.journal.events import MemberUp
+from meshkit_chaos.verdict.journal.events import MemberUp, RequestsCounted
 from meshkit_chaos.verdict.journal.executables import SIMULATED
 
 _RESPONSE_TIME_S: Final = 0.001
 _REQUEST_TIMEOUT_S: Final = 5.0
+_PROXY_REQUESTS_PER_SECOND: Final = 100.0
 
 
 Misbehaviour = Literal["raises", "lies", "hangs"]
@@ -100,6 +101,7 @@ class SimulatedEnvironment:
         }
         self._client = SimulatedHttpClient(self.answer)
         self._store = WorkloadStore()
+        self._proxy_requests, self._counted_at = 0.0, clock.monotonic_ns()
 
     def _template_values(self, name: str, ports: tuple[str, ...], overrides: Mapping[str, str]) -> dict[str, str]:
         variables = {f"var.{key}": text for key, text in {**self._description.vars, **overrides}.items()}
@@ -111,6 +113,8 @@ class SimulatedEnvironment:
         numbers = {f"member.port.{port}": str(2379 + index) for index, port in enumerate(ports)}
         for other in self._description.others:
             variables |= address_templates(other, other.name, dict(zip(other.ports, map(str, count(2379)), strict=False)))
+        for service in self._description.all_proxies:
+            variables |= proxy_templates(service, service, 2379)
         return {
             **variables,
             **member_values,
@@ -241,7 +245,15 @@ class SimulatedEnvironment:
 
     def open_workload_client(self, workload: Workload) -> WorkloadClient:
         """Return a client of the simulated system's data."""
-        return SimulatedClient(self._store, workload.model, partial(self._behaviour_of, workload.asked_from))
+        behaviour_of = partial(self._behaviour_of, workload.asked_from)
+        if workload.load and may_be_load_balanced(workload.load.destination):
+            behaviour_of = partial(self._behaviour_behind_balancer, workload.asked_from)
+        return SimulatedClient(self._store, workload.model, behaviour_of)
+
+    def _behaviour_behind_balancer(self, client: str, name: str) -> MemberBehaviour:
+        """Return how a perfect load balancer treats a request: like any member that responds."""
+        behaviours = (self._behaviour_of(client, member.name) for member in self._description.members)
+        return next((one for one in behaviours if one.up and one.responsive), None) or self._behaviour_of(client, name)
 
     def _behaviour_of(self, client: str, name: str) -> MemberBehaviour:
         """Return how a member treats an operation from the network of ``client`` right now."""
@@ -258,6 +270,19 @@ class SimulatedEnvironment:
     def _can_reach(self, client: str, member: str, check: Check) -> bool:
         """Return whether packets pass between a client and the port of a member that a check uses."""
         return self.mesh.links.are_connected(client, member, self._clock.monotonic_ns(), port=check_port_name(check))
+
+    async def count_requests(self) -> list[RequestsCounted]:
+        now = self._clock.monotonic_ns()
+        self._proxy_requests += self._proxy_request_rate(now) * (now - self._counted_at) / 1e9
+        self._counted_at = now
+        return [
+            RequestsCounted(service=service, at=now, requests=round(self._proxy_requests), closed_ns=0)
+            for service in self._description.all_proxies
+        ]
+
+    def _proxy_request_rate(self, now: int) -> float:
+        del now
+        return _PROXY_REQUESTS_PER_SECOND
 
     def scrape_targets(self) -> dict[str, str]:
         metrics = self._description.metrics

@@ -25,7 +25,7 @@ from meshkit_chaos.faults import (
     Reading,
     condition_name,
 )
-from meshkit_chaos.faults.conditions import Figure, FileDamage, PowerLoss
+from meshkit_chaos.faults.conditions import Figure, FileDamage, PowerLoss, ProxyFault
 from meshkit_chaos.scenario.environment.model import NamedLeverDescription
 
 _CPU_PER_REQUEST_S: Final = 0.005
@@ -84,6 +84,8 @@ def simulated_figures(condition: Condition) -> Mapping[Figure, float]:
                 Figure.FILES_WRITTEN: 1.0,
                 Figure.FILES_DAMAGED: 1.0,
             }
+        case ProxyFault():
+            return {Figure.REQUESTS_SEEN: 1.0, Figure.REQUESTS_AFFECTED: 1.0}
         case OtherCertificate():
             return handshake_figures(condition)
         case ProcessHit() | NamedLever() | NodeDrain():

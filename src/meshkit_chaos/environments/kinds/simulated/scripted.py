@@ -45,6 +45,7 @@ from meshkit_chaos.verdict.journal import events as ev
 
 _NEVER: Final = Duration(300 * 86400 * 10**9)
 _RESPONSE_TIME_S: Final = 0.001
+_RETRY_STORM_FACTOR: Final = 10_000
 Rows = dict[Labels, float]
 
 
@@ -225,6 +226,11 @@ class ScriptedEnvironment(SimulatedEnvironment):
             stale_reads=self._in_window(self._world.stale_reads, now, ""),
             grants_twice=self._in_window(self._world.two_leaders, now, ""),
             token_repeats=self._world.token_repeats,
+        )
+
+    def _proxy_request_rate(self, now: int) -> float:
+        return super()._proxy_request_rate(now) * (
+            _RETRY_STORM_FACTOR if self._in_window(self._world.retry_storm, now, "") else 1
         )
 
     def _probe_succeeds(self, name: str, series: WorldSeries, now: int) -> bool:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
-from meshkit_chaos.slo.workload import ModelName, Reply, Request
+from meshkit_chaos.slo.workload import ModelName, Reply, Request, WorkloadModel
 
 _RESPONSE_TIME_S: Final = 0.001
 _DECLINED: Final = Reply("fail", declined=True)
@@ -75,7 +75,7 @@ class SimulatedClient:
     """A workload client of a simulated system. It ignores the workload's requests and program."""
 
     store: WorkloadStore
-    model: ModelName
+    model: WorkloadModel
     behaviour_of: Callable[[str], MemberBehaviour]
 
     async def prepare(self) -> None:
@@ -91,7 +91,7 @@ class SimulatedClient:
             await asyncio.Event().wait()
         if not behaviour.serves and request.f != "claim":
             return Reply("fail", error="there is no leader")
-        return self.store.apply(self.model, member, request, behaviour)
+        return Reply("ok") if self.model == "requests" else self.store.apply(self.model, member, request, behaviour)
 
     async def close(self) -> None:
         """Do nothing: there is no connection."""

@@ -1,7 +1,7 @@
 """The client for an isolated network, and the check of whether this machine can create one.
 
 Any process that knows the control socket's directory can use it: the runner, its watchdog or a later ``recover``. A request
-that is not answered within three seconds is an error. Members are observed through a socket inside their own namespace, so that
+that an idle switch does not answer is an error. Members are observed through a socket inside their own namespace, so that
 traffic never passes the switch and no link policy affects it.
 """
 
@@ -11,11 +11,12 @@ import asyncio
 import os
 import shutil
 import socket
+import struct
 import subprocess
 import sys
 import tempfile
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
@@ -23,6 +24,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
+from meshkit_chaos.environments.commands.helper_timeouts import helper_timeout, wait_for_exit
 from meshkit_chaos.environments.network.isolated import enter, messages
 from meshkit_chaos.environments.network.isolated.messages import SwitchReady, hosts_file
 from meshkit_chaos.environments.network.tcp import connect
@@ -37,7 +39,8 @@ _HOSTS: Final = "network.hosts"
 _LOG: Final = "network.log"
 _START_TIMEOUT_S: Final = 60.0
 _REPLY_TIMEOUT_S: Final = 3.0
-_ENTER_TIMEOUT_S: Final = 5.0
+_ENTER_TIMEOUT_S: Final = 100.0
+"""The launcher waits for nothing, so only a slow machine can delay it."""
 _HAS_HOSTS: Final = Path("/etc/hosts").is_file()
 _MAX_DESCRIPTORS: Final = 2
 _CLOSE_ON_EXEC: Final = 0x40000000  # MSG_CMSG_CLOEXEC, for which Python has no name
@@ -111,7 +114,8 @@ class IsolatedNetwork:
         try:
             assert process.stdout is not None
             with process.stdout as out:
-                reply = _try_decode_reply(await _read_when_ready(out.fileno(), out.readline, _START_TIMEOUT_S) or b"")
+                line = await _read_when_ready(out.fileno(), out.readline, helper_timeout(process.pid, _START_TIMEOUT_S))
+                reply = _try_decode_reply(line or b"")
         finally:
             if not isinstance(reply, messages.SwitchReady):
                 process.kill()
@@ -194,7 +198,7 @@ class IsolatedNetwork:
             for descriptor in (*namespaces, write):
                 os.close(descriptor)
         try:
-            error_text = await _read_when_ready(read, lambda: os.read(read, 4096), _ENTER_TIMEOUT_S)
+            error_text = await _read_when_ready(read, lambda: os.read(read, 4096), asyncio.timeout(_ENTER_TIMEOUT_S))
         finally:
             os.close(read)
         if error_text != b"":
@@ -214,7 +218,7 @@ class IsolatedNetwork:
                 received = await _read_when_ready(
                     connection.fileno(),
                     lambda: socket.recv_fds(connection, messages.MAX_MESSAGE_BYTES, _MAX_DESCRIPTORS, _CLOSE_ON_EXEC),
-                    _REPLY_TIMEOUT_S,
+                    helper_timeout(_peer_pid(connection), _REPLY_TIMEOUT_S),
                 )
             except OSError as error:
                 raise EnvironmentProblem(
@@ -247,19 +251,24 @@ def _try_decode_reply(data: bytes) -> messages.Reply | None:
         return None
 
 
+def _peer_pid(connection: socket.socket) -> int:
+    credentials = struct.Struct("3i")
+    return int(credentials.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, credentials.size))[0])
+
+
 def _resolve_future(future: asyncio.Future[None]) -> None:
     """Complete a future with None, unless it is already done."""
     if not future.done():
         future.set_result(None)
 
 
-async def _read_when_ready(descriptor: int, read: Callable[[], T], within_s: float) -> T | None:
+async def _read_when_ready(descriptor: int, read: Callable[[], T], limit: AbstractAsyncContextManager[object]) -> T | None:
     """Wait until a descriptor is readable and return the result of ``read``, or None on timeout."""
     loop = asyncio.get_running_loop()
     ready: asyncio.Future[None] = loop.create_future()
     loop.add_reader(descriptor, _resolve_future, ready)
     try:
-        async with asyncio.timeout(within_s):
+        async with limit:
             await ready
     except TimeoutError:
         return None
@@ -297,8 +306,6 @@ def _stop_trial_process(process: subprocess.Popen[bytes]) -> None:
     """Stop the process of a throwaway test network by closing its stdin, and kill it if it does not exit."""
     assert process.stdin is not None
     process.stdin.close()
-    try:
-        process.wait(timeout=_EXIT_TIMEOUT_S)
-    except subprocess.TimeoutExpired:
+    if not wait_for_exit(process, _EXIT_TIMEOUT_S):
         process.kill()
         process.wait()

@@ -18,6 +18,7 @@ from typing import Final
 import msgspec
 from msgspec import Struct
 
+from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.sampling.servers.interface import RawSeries, SourceWindow
 from meshkit_chaos.slo.promql.storage import Labels
 
@@ -32,7 +33,8 @@ class _Series(Struct, gc=False):
     """One series of a matrix result, with its samples still undecoded."""
 
     metric: dict[str, str]
-    values: msgspec.Raw
+    values: msgspec.Raw = msgspec.Raw(b"[]")
+    histograms: msgspec.Raw = msgspec.Raw()
 
 
 class _Matrix(Struct, gc=False):
@@ -55,13 +57,19 @@ _SAMPLES: Final = msgspec.json.Decoder(list[tuple[float, str]])
 
 
 def parse_matrix(data: msgspec.Raw, window: SourceWindow) -> tuple[RawSeries, ...]:
-    """Decode a Prometheus matrix result into series, omitting those without samples inside ``window``."""
+    """Decode a Prometheus matrix result into series, omitting those without samples inside ``window``.
+
+    Raises EnvironmentProblem for a native histogram, which ends the run, because no retry could help.
+    """
     try:
         matrix = _MATRIX.decode(data)
     except msgspec.ValidationError:
         _require_matrix(_RESULT_TYPE.decode(data).resultType)
         raise
     _require_matrix(matrix.resultType)
+    if native := next((one.metric.get("__name__", "a series") for one in matrix.result if one.histograms), None):
+        hint = f"let Prometheus also store its classic buckets (`always_scrape_classic_histograms`), and query {native}_bucket"
+        raise EnvironmentProblem(f"{native} is a native histogram, which is not supported; {hint}")
     reader = _SeriesDecoder(window)
     series = (reader.decode(one.metric, bytes(one.values)) for one in matrix.result)
     return tuple(one for one in series if one.times)

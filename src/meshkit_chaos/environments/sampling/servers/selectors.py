@@ -12,7 +12,7 @@ from typing import Final
 
 from meshkit_chaos.environments.sampling.servers.interface import SourceWindow
 from meshkit_chaos.slo.promql import Matcher, PromQLError, Query, Selector, max_lookback_ns, parse, range_windows
-from meshkit_chaos.slo.promql.target_labels import RECORDED_LABELS
+from meshkit_chaos.slo.promql.target_labels import NUMERIC_LABELS, RECORDED_LABELS
 
 _HEALTH_MATCHER: Final = '__name__=~"up|scrape_duration_seconds"'
 _PLAIN_NAME: Final = re.compile(r"[a-zA-Z_:][a-zA-Z0-9_:]*")
@@ -60,7 +60,7 @@ def server_side_matchers(selector: Selector) -> tuple[Matcher, ...]:
     return tuple(
         matcher
         for matcher in selector.matchers
-        if matcher.name not in RECORDED_LABELS and not _repeats_metric_name(matcher, selector)
+        if matcher.name not in RECORDED_LABELS | NUMERIC_LABELS and not _repeats_metric_name(matcher, selector)
     )
 
 

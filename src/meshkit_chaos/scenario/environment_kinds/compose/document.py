@@ -20,6 +20,7 @@ from meshkit_chaos.scenario.builders.members import (
     lint_ports,
     members_with_overrides,
 )
+from meshkit_chaos.scenario.builders.proxies import lint_proxies, with_proxies
 from meshkit_chaos.scenario.environment.model import (
     ClientDescription,
     DependencyDescription,
@@ -72,7 +73,7 @@ def _build_description(text: ComposeText, shared: EnvironmentDescription) -> Env
         services={other.name: other.service for other in others if other.service},
         fixed_stop_timeout=text.stop_within is not None,
     )
-    return structs.replace(
+    programs = structs.replace(
         shared,
         members=build_members(_expand_members(text), MemberDescription(name="", command=text.command or ())),
         clients=tuple(map(_build_client, text.clients or ())),
@@ -83,6 +84,7 @@ def _build_description(text: ComposeText, shared: EnvironmentDescription) -> Env
         stop_within=text.stop_within or DEFAULT_STOP_TIMEOUT,
         settings=settings.to_recorded_data(),
     )
+    return with_proxies(programs, text.proxies)
 
 
 def _build_non_member(description_type: type[NonMember], text: OtherServiceText) -> NonMember:
@@ -114,6 +116,7 @@ def _lint_description(text: ComposeText, description: EnvironmentDescription, at
             known=replace(known, member=("environment.dir",), ports=frozenset()),
         )
     _lint_non_members(text, description, at)
+    lint_proxies(description, at)
     for number, client in enumerate(text.clients or ()):
         _lint_setup_client(client, description, at.child("clients", number))
     if text.compose.project:
@@ -172,7 +175,7 @@ def _lint_non_members(text: ComposeText, description: EnvironmentDescription, at
 def _lint_running_project(text: ComposeText, description: EnvironmentDescription, at: Location) -> None:
     """Report keys that would create or replace containers in a Compose project that is already running."""
     places: list[tuple[Location, object, tuple[str, ...]]] = [
-        (at, text, ("command", "env", "binaries", "membership")),
+        (at, text, ("command", "env", "binaries", "membership", "proxies")),
         (at.child("compose"), text.compose, ("profiles", "env_files", "variables", "shared", "host_ports")),
         *((place, own, ("command", "env")) for place, own, _ in members_with_overrides(text, description, at)),
     ]

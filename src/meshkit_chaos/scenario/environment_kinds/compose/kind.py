@@ -25,6 +25,7 @@ class ComposeKind(EnvironmentKind):
     runs_workloads = True
     reports_readiness = True
     has_unlisted_services = True
+    proxies_avoid_links = True
     teardown_within = Duration(60 * 10**9)
 
     def deploys_system(self, description: EnvironmentDescription) -> bool:
@@ -49,9 +50,13 @@ class ComposeKind(EnvironmentKind):
 
     def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
         """Return the lasting changes (conditions) that faults can apply: CPU and memory limits, signals to
-        single processes, and any user-defined actions.
+        single processes, and any user-defined actions and proxies.
         """
-        return ("limit-cpu", "limit-memory", "hit-process", *(("named-lever",) if description.named_levers else ()))
+        declared: dict[ConditionName, object] = {"named-lever": description.named_levers, "proxy-fault": description.proxies}
+        return ("limit-cpu", "limit-memory", "hit-process", *(name for name, entries in declared.items() if entries))
+
+    def has_proxies(self, description: EnvironmentDescription) -> bool:
+        return self.deploys_system(description)
 
     def version_keys(self, description: EnvironmentDescription) -> tuple[str, ...]:
         return ("binaries", "vars", "image") if self.deploys_system(description) else ("image",)

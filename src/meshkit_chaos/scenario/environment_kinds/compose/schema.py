@@ -18,6 +18,7 @@ from meshkit_chaos.scenario.schema.environment import (
 )
 from meshkit_chaos.scenario.schema.membership import DrainText, MembershipText
 from meshkit_chaos.scenario.schema.processes import Ports, ReadyText
+from meshkit_chaos.scenario.schema.proxies import Proxies, proxies_key
 from meshkit_chaos.scenario.yaml.bindings import as_list_field
 from meshkit_chaos.scenario.yaml.field_types import (
     TAG_PREFIX,
@@ -31,7 +32,7 @@ from meshkit_chaos.scenario.yaml.field_types import (
 )
 from meshkit_chaos.scenario.yaml.strict_model import StrictModel
 
-_MAX_SERVICES = 20
+MAX_SERVICES = 20
 
 
 class ComposeProjectText(StrictModel):
@@ -169,15 +170,16 @@ class ComposeText(EnvironmentText):
         "Files and directories under test, to mount into the members. Use `${binary.NAME}` in `command` or `env`.",
         examples=[{"meshkit": {"path": "out/meshkit"}}],
     )
-    dependencies: Annotated[list[OtherServiceText], Field(max_length=_MAX_SERVICES)] | None = optional_key(
+    dependencies: Annotated[list[OtherServiceText], Field(max_length=MAX_SERVICES)] | None = optional_key(
         "Services that the members depend on. Faults can target them.", examples=[[{"name": "store"}]]
     )
-    clients: Annotated[list[ClientServiceText], Field(max_length=_MAX_SERVICES)] | None = optional_key(
+    clients: Annotated[list[ClientServiceText], Field(max_length=MAX_SERVICES)] | None = optional_key(
         "Services that send requests to the members during a run.", examples=[[{"name": "load"}]]
     )
     stop_within: PositiveDuration | None = optional_key(
         "How long a member may take to exit after its stop signal. The default is its service's `stop_grace_period`, or 10s."
     )
+    proxies: Proxies | None = proxies_key()
     drain: DrainText | None = optional_key(
         "The request that drains a member before it is stopped by a fault with `drain: first`."
     )

@@ -145,8 +145,8 @@ class KubernetesText(EnvironmentText):
     )
     reach: ConnectionMethod | None = optional_key(
         "How the tool connects to members. `proxy`: through the API server's proxy, or by port-forward for traffic that the "
-        "proxy cannot carry. `direct`: to the pods' IP addresses. `auto`: `direct` with a pod's service account, and `proxy` "
-        "otherwise.",
+        "proxy cannot carry. `direct`: to the pods' IP addresses. `auto`: `direct` with a pod's service account, and otherwise "
+        "`proxy`, or `port-forward` for a port on which the cluster blocks the proxy.",
         KubernetesSettings.reach,
     )
     stop_by: StopMethod | None = optional_key(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
@@ -19,8 +18,8 @@ from meshkit_chaos.scenario.builders.members import (
     lint_ports,
     members_with_overrides,
 )
+from meshkit_chaos.scenario.builders.proxies import configuration_strings, lint_proxies, with_proxies
 from meshkit_chaos.scenario.environment.model import (
-    ClientDescription,
     EnvironmentDescription,
     MemberDescription,
     NetworkSettings,
@@ -138,15 +137,7 @@ def lint_loopback(description: EnvironmentDescription, at: Location) -> None:
 
 def _configuration_text(program: ProgramDescription) -> str:
     """Return a program's arguments, environment values and file contents as one string."""
-    return "\n".join(_configuration_strings(program))
-
-
-def _configuration_strings(program: ProgramDescription) -> Iterator[str]:
-    """Yield a program's arguments, environment values and file contents."""
-    yield from program.command
-    yield from program.env.values()
-    if not isinstance(program, ClientDescription):
-        yield from program.files.values()
+    return "\n".join(configuration_strings(program))
 
 
 def lint_users(text: ProcessText, at: Location, description: EnvironmentDescription) -> None:
@@ -182,7 +173,7 @@ def build_programs(text: ProcessText, shared: EnvironmentDescription) -> Environ
     members = build_members(
         text, MemberDescription(name="", command=text.command or (), files=dict(text.files or {}), user=user)
     )
-    return structs.replace(
+    programs = structs.replace(
         shared,
         members=members,
         binaries=build_binary_descriptions(text.binaries),
@@ -192,6 +183,7 @@ def build_programs(text: ProcessText, shared: EnvironmentDescription) -> Environ
         certificates=build_certificate_settings(text.certificates, members[0].ports),
         drain=text.drain.to_drain_settings() if text.drain else None,
     )
+    return with_proxies(programs, text.proxies)
 
 
 def _build_description(text: ProcessText, shared: EnvironmentDescription) -> EnvironmentDescription:
@@ -228,6 +220,7 @@ def lint_programs(text: ProcessText, description: EnvironmentDescription, at: Lo
     lint_clients(text, description, at)
     lint_dependencies(text, description, at)
     lint_users(text, at, description)
+    lint_proxies(description, at)
 
 
 def _lint_description(text: ProcessText, description: EnvironmentDescription, at: Location) -> None:

@@ -37,6 +37,7 @@ _REQUIREMENTS: Final[dict[ConditionName, ConditionRequirement]] = {
     "move-clock": ConditionRequirement(is_met=lambda description: bool(description.clock), write="`clock: wall`"),
     "discard-unsynced": _NEEDS_OWN_DISK,
     "damage-file": ConditionRequirement(),
+    "proxy-fault": ConditionRequirement(is_met=lambda description: bool(description.proxies), write="`proxies`"),
 }
 
 
@@ -73,6 +74,9 @@ class ProcessKind(EnvironmentKind):
     def supported_conditions(self, description: EnvironmentDescription) -> tuple[ConditionName, ...]:
         """Return the resource limits and other conditions, such as a full disk, that the environment file's settings allow."""
         return available_conditions(description)
+
+    def has_proxies(self, description: EnvironmentDescription) -> bool:
+        return True
 
     def version_keys(self, description: EnvironmentDescription) -> tuple[str, ...]:
         return ("binaries", "vars")

@@ -18,6 +18,7 @@ from meshkit_chaos.scenario.schema.checks import ArgumentList
 from meshkit_chaos.scenario.schema.environment import EnvironmentText
 from meshkit_chaos.scenario.schema.membership import DrainText, MembershipText
 from meshkit_chaos.scenario.schema.processes import Files, Ports, ReadyText, user_key
+from meshkit_chaos.scenario.schema.proxies import Proxies, proxies_key
 from meshkit_chaos.scenario.yaml.bindings import as_list_field
 from meshkit_chaos.scenario.yaml.field_types import (
     TAG_PREFIX,
@@ -186,6 +187,7 @@ class ProcessText(EnvironmentText):
     stop_within: PositiveDuration | None = optional_key(
         "How long a member may take to exit after its main process receives SIGTERM.", EnvironmentDescription.stop_within
     )
+    proxies: Proxies | None = proxies_key()
     drain: DrainText | None = optional_key(
         "The request that drains a member before it is stopped by a fault with `drain: first`.",
         examples=[{"http": {"method": "POST", "url": "http://${member.host}:${member.port.control}/drain"}}],

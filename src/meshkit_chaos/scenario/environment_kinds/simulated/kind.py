@@ -27,6 +27,9 @@ class SimulatedKind(EnvironmentKind):
         """Return all resource limits and other conditions that faults can apply, because the simulation supports each."""
         return CONDITION_NAMES
 
+    def has_proxies(self, description: EnvironmentDescription) -> bool:
+        return True
+
     def version_keys(self, description: EnvironmentDescription) -> tuple[str, ...]:
         return ("binaries", "vars", "image")
 

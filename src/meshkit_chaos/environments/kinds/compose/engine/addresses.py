@@ -113,7 +113,9 @@ async def locate_engine(engine: DockerEngine) -> EngineLocation:
     info, bridge = await asyncio.gather(engine.get("/info"), engine.get("/networks/bridge"))
     native = info["Name"] == socket.gethostname() and "name=rootless" not in (info.get("SecurityOptions") or ())
     device = ((bridge or {}).get("Options") or {}).get("com.docker.network.bridge.name")
-    return EngineLocation(host=_LOOPBACK, direct=native and any(name == device for _, name in socket.if_nameindex()))
+    # Podman creates a bridge only while a container uses it.
+    has_bridge = await engine.is_podman() or any(name == device for _, name in socket.if_nameindex())
+    return EngineLocation(host=_LOOPBACK, direct=native and has_bridge)
 
 
 @contextmanager
@@ -153,6 +155,7 @@ class ContainerRoutes(HostLocation):
     def __init__(self, containers: ProjectContainers) -> None:
         self._containers = containers
         self._location: EngineLocation | None = None
+        self.proxy_addresses: dict[str, str] = {}
         self._remembered = False
         self._connections: Counter[str] = Counter()
         self._listening: dict[tuple[str, int], str] = {}
@@ -173,6 +176,8 @@ class ContainerRoutes(HostLocation):
         Raises EnvironmentProblem. A stopped container is never tried, because its address may now belong to another container.
         ``turn`` selects one of several replicas with that name, as Docker's DNS server would.
         """
+        if host in self.proxy_addresses:
+            return self.proxy_addresses[host], port
         with _attribute_to_engine():
             location = await self.location()
             listed = self._containers.last_running if self._remembered else {}
@@ -243,14 +248,14 @@ class ContainerRoutes(HostLocation):
         Container names and ports that ``argv`` uses are replaced by reachable addresses and container ids. Raises
         EnvironmentProblem.
         """
-        resolved = dict(values)
+        resolved = {key: self.proxy_addresses.get(text, text) for key, text in values.items()}
         if any("${member.container}" in word for word in argv):
             resolved["member.container"] = (await self._require_container(values["member.name"])).id
             register_relay(
                 ENGINE, lambda: self._containers.engine.request("GET", "/_ping")
             )  # the path that `docker exec` takes
         for key, name in values.items():
-            if key.endswith(".host") and any(f"${{{key}}}" in word for word in argv):
+            if key.endswith(".host") and name not in self.proxy_addresses and any(f"${{{key}}}" in word for word in argv):
                 resolved[key] = next(iter((await self._require_container(name)).addresses), name)
         for key, port in values.items():
             owner, is_port, _ = key.partition(".port.")

@@ -105,6 +105,7 @@ class DockerEngine:
         self.variables = dict(variables)
         self.name = variables.get("DOCKER_HOST") or f"context {variables.get('DOCKER_CONTEXT')}"
         self._version = ""
+        self._is_podman = False
         self._dialers: list[asyncio.subprocess.Process] = []
         unused = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         transport = MemberTransport(tls=unused, limits=_LIMITS, connect=lambda _host, _port: self._connect())
@@ -144,11 +145,18 @@ class DockerEngine:
         """Prefix a path with the API version. Raises httpx2.HTTPError."""
         if not self._version:
             response = (await self._client.get("/version")).raise_for_status()
+            self._is_podman = "Libpod-Api-Version" in response.headers
             try:
                 self._version = choose_api_version(response.json())
             except (ValueError, LookupError) as error:
                 raise EnvironmentProblem(f"{self.name} is not a Docker Engine", hint="check DOCKER_HOST") from error
         return f"/v{self._version}{path}"
+
+    async def is_podman(self) -> bool:
+        """Return whether the Engine is Podman, behind its Docker-compatible socket."""
+        if not self._version:
+            await self.request("GET", "/_ping")
+        return self._is_podman
 
     async def get(self, path: str, **query: str | int) -> Any:
         """Send a GET request and return the decoded JSON, or None if the resource does not exist."""
@@ -168,10 +176,16 @@ class DockerEngine:
 
         This also waits if another client had already started the removal.
         """
-        response = await self.request("DELETE", f"/containers/{container}", allow=GONE_OR_BUSY, force=1, v=1)
+        path = f"/containers/{container}"
+        if await self.is_podman():  # its Docker API waits for the grace period, and keeps a container that has helpers
+            response = await self.request(
+                "DELETE", f"/libpod{path}", allow=GONE_OR_BUSY, force=1, volumes=1, timeout=0, depend=1
+            )
+        else:
+            response = await self.request("DELETE", path, allow=GONE_OR_BUSY, force=1, v=1)
         if response.status_code == HTTPStatus.CONFLICT:
             for _ in range(100):
-                if await self.get(f"/containers/{container}/json") is None:
+                if await self.get(f"{path}/json") is None:
                     return
                 await asyncio.sleep(0.05)
             raise EnvironmentProblem(f"Docker could not remove a container: {_error_message(response)}")

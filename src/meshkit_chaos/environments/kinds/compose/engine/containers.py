@@ -15,6 +15,7 @@ from typing import Any, Final
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import EnvironmentProblem
 from meshkit_chaos.environments.kinds.compose.engine.client import DockerEngine
+from meshkit_chaos.environments.kinds.compose.engine.podman import to_docker_format
 from meshkit_chaos.scenario.environment_kinds.compose.settings import DEFAULT_STOP_TIMEOUT
 from meshkit_chaos.slo import Duration
 
@@ -142,8 +143,13 @@ class Container:
         return tuple(address for address in found if address and self.up)
 
     @property
+    def can_keep_address(self) -> bool:
+        """Whether a restart can get the same IP addresses. Podman assigns the next address, and not the lowest free one."""
+        return "Podman" not in self.facts
+
+    @property
     def labels(self) -> Mapping[str, str]:
-        return self.facts.get("Labels") or self.facts.get("Config", {}).get("Labels") or {}
+        return self.facts.get("Labels") or (self.facts.get("Config") or {}).get("Labels") or {}
 
     @property
     def stop_timeout(self) -> Duration:
@@ -218,6 +224,7 @@ class ProjectContainers:
         """Each container as it was last listed while it ran, unless another container has taken its address."""
         self.engine, self.project, self.members = engine, project, members
         self._ids: dict[str, str] = {}
+        self._host_configs: dict[str, Mapping[str, Any]] = {}
         self.earlier_output: dict[str, bytes] = {}
         """The output of each member's containers that an upgrade has removed."""
         self.throttled: dict[str, Container] = {}
@@ -229,7 +236,7 @@ class ProjectContainers:
         This includes stopped containers and non-members, but not the containers of ``compose run``. The Docker Engine responds
         immediately, whereas ``inspect`` waits for a container that is slow to start its health check.
         """
-        entries = await self.engine.list_by_label("containers", f"{PROJECT_LABEL}={self.project}")
+        entries = await self.with_namespaces(await self.engine.list_by_label("containers", f"{PROJECT_LABEL}={self.project}"))
         entries = sorted(
             (one for one in entries if one["Labels"].get(ONE_OFF_LABEL) == "False"), key=lambda one: one["Created"]
         )
@@ -246,6 +253,14 @@ class ProjectContainers:
         self.last_running = {name: one for name, one in self.last_running.items() if taken.isdisjoint(one.addresses)}
         self.last_running |= {name: one for name, one in found.items() if one.up}
         return found
+
+    async def with_namespaces(self, entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
+        """Complete ``docker ps`` entries that lack ``HostConfig``, as Podman's do. A container's namespaces never change."""
+        unknown = [one["Id"] for one in entries if "HostConfig" not in one and one["Id"] not in self._host_configs]
+        for container in filter(None, await asyncio.gather(*map(self.find_by_id, unknown))):
+            self._host_configs[container.id] = container.facts["HostConfig"]
+        completed = ({"HostConfig": self._host_configs.get(one["Id"])} | one for one in entries)
+        return [one for one in completed if one["HostConfig"] is not None]  # the others were removed meanwhile
 
     def find_unlisted_replicas(self, found: Mapping[str, Container]) -> list[str]:
         """Return the running containers that belong to a member's service, but that no fault would reach."""
@@ -311,6 +326,8 @@ class ProjectContainers:
                 facts = await self.engine.get(f"/containers/{container}/json")
         except TimeoutError:
             return known
+        if facts is not None and await self.engine.is_podman():
+            facts = await to_docker_format(self.engine, facts)
         if facts is not None and container in self.throttled:
             self.throttled[container] = Container(facts)
         return Container(facts) if facts is not None else None

@@ -37,6 +37,8 @@ Change = Literal["stopped", "paused", "resumed", "started"]
 
 async def was_signalled_to_stop(engine: DockerEngine, container: Container) -> bool:
     """Return whether the Engine still has an event for a stop signal to a container since its last start."""
+    if await engine.is_podman():  # it drops past events from its responses
+        return bool(container.facts["State"].get("StoppedByUser"))
     filters = json.dumps({"container": [container.id], "event": ["kill"]})
     since, until = f"{max(0, container.started_at.timestamp()):.6f}", await fetch_engine_time(engine)
     response = await engine.request("GET", "/events", since=since, until=until, filters=filters)
@@ -117,9 +119,10 @@ class IncidentWatcher:
     async def watch(self) -> None:
         """Count events until cancelled, and reconnect after an outage of the Engine."""
         engine, label = self._containers.engine, f"{PROJECT_LABEL}={self._containers.project}"
-        filters = json.dumps({"type": ["container"], "label": [label], "event": _WATCHED})
         while True:
             with contextlib.suppress(EnvironmentProblem, ValueError):
+                watched = (*_WATCHED, "stop") if await engine.is_podman() else _WATCHED  # Podman's `stop` logs no `kill`
+                filters = json.dumps({"type": ["container"], "label": [label], "event": watched})
                 self._since = self._since or await fetch_engine_time(engine)
                 await self._learn_names()  # a container that is recreated may be gone when its event is read
                 async with engine.stream("GET", "/events", since=self._since, filters=filters) as response:
@@ -167,6 +170,11 @@ class IncidentWatcher:
         if self._own_until.get(name) != math.inf:
             self._own_until.pop(name, None)
 
+    async def _was_stopped_on_podman(self, container: str) -> bool:
+        """Return whether Podman stopped a container on request. It logs no event for that if the container exits quickly."""
+        found = await self._containers.find_by_id(container) if await self._containers.engine.is_podman() else None
+        return found is not None and bool(found.facts["State"].get("StoppedByUser"))
+
     async def _count(self, event: Mapping[str, Any]) -> None:
         container, attributes = event["Actor"]["ID"], event["Actor"]["Attributes"]
         if container not in self._names or event["Action"] == "start":
@@ -174,9 +182,10 @@ class IncidentWatcher:
         name = self._names.get(container, attributes["name"])
         incidents = self._incidents[name]
         match event["Action"]:
-            case "kill":
-                if container in self._names and attributes.get("signal") in _STOP_SIGNALS:
-                    self._note_stop_signal(name, graceful=attributes["signal"] != "9")
+            case "kill" | "stop":
+                signal = attributes.get("signal", "9")  # Podman names none, and takes every signal for a stop
+                if container in self._names and signal in _STOP_SIGNALS:
+                    self._note_stop_signal(name, graceful=signal != "9")
             case "pause" | "unpause" as action:
                 if container in self._names:
                     self._note_pause_event(name, action)
@@ -184,6 +193,8 @@ class IncidentWatcher:
                 incidents.oom_kills += 1
                 self._on_oom(name)
             case "die":
+                if container in self._names and await self._was_stopped_on_podman(container):
+                    self._note_stop_signal(name, graceful=False)
                 incidents.signalled = name in self._expected
                 self._expected.discard(name)
                 incidents.exit_codes += [] if incidents.signalled else [attributes.get("exitCode", "unknown")]

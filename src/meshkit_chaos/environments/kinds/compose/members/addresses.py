@@ -83,7 +83,7 @@ class AddressBook:
         A failure never prevents the start. The verification of the rollback then reports the changed address.
         """
         container, needed = await self._containers.find(name), []
-        for network, addresses in self._known.get(name, {}).items():
+        for network, addresses in self._known.get(name, {}).items() if container is None or container.can_keep_address else ():
             settings = container.networks.get(network, {}) if container else {}
             if not (settings.get("IPAMConfig") or {}).get("IPv4Address"):
                 details = await self._containers.engine.get(f"/networks/{network}")

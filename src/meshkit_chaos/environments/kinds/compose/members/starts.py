@@ -68,7 +68,8 @@ class MemberStarter:
     async def _note_foreign_sidecars(self, member: str) -> None:
         """Report the containers in a member's old network that are no services of the project, and so are not restarted."""
         owner, services = await self.containers.require(member), {one.id for one in (await self.containers.listed()).values()}
-        for one in map(Container.from_listing, await self.containers.engine.get("/containers/json")):
+        running = await self.containers.with_namespaces(await self.containers.engine.get("/containers/json"))
+        for one in map(Container.from_listing, running):
             if one.shares_a_namespace_of(owner) and one.id not in services and HELPER_LABEL not in one.labels:
                 self.incidents.note(
                     member, f"no longer shares its network with {one.facts['Names'][0].lstrip('/')}; restart that container"

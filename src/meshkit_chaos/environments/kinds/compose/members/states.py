@@ -145,7 +145,8 @@ def describe_settings(
     for network, addresses in addresses_by_network(container).items():
         automatic = {container.id[:12], container.facts["Config"]["Hostname"]}
         aliases = {container.name, *(container.networks[network].get("Aliases") or ())} - automatic
-        settings[f"the address of {name} in {network}"] = " and ".join(addresses)
+        if container.can_keep_address:
+            settings[f"the address of {name} in {network}"] = " and ".join(addresses)
         settings[f"the list of host names of {name} in {network}"] = ", ".join(sorted(aliases))
     for port, bindings in (container.facts["NetworkSettings"]["Ports"] or {}).items():
         if bindings and all(

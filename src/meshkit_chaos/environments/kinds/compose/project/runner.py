@@ -11,7 +11,7 @@ import json
 import os
 import re
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -149,6 +149,10 @@ class ComposeProject:
         """Run ``compose up`` for all services of the run's project in ``depends_on`` order, or ``only`` for one service."""
         selection = ("--no-deps", only) if only else ()
         await self._run_with_model(model, "up", "--detach", "--no-recreate", *selection, within_s=self._settings.within.seconds)
+
+    async def create_networks(self, model: ComposeModel, services: Collection[str]) -> None:
+        """Create the networks of some services. Compose does that only together with their containers, which stay stopped."""
+        await self._run_with_model(model, "up", "--no-start", "--no-deps", *services, within_s=self._settings.within.seconds)
 
     async def recreate(self, model: ComposeModel, service: str) -> None:
         """Replace the stopped container of a service, keeping its volumes, without starting the new one."""

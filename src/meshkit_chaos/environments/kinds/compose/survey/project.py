@@ -15,6 +15,7 @@ from meshkit_chaos.environments.commands.allowlist import environment_commands, 
 from meshkit_chaos.environments.kinds.compose.engine.addresses import find_host_addresses, locate_engine, parse_port_range
 from meshkit_chaos.environments.kinds.compose.engine.client import DockerEngine
 from meshkit_chaos.environments.kinds.compose.engine.containers import Container
+from meshkit_chaos.environments.kinds.compose.engine.podman import require_health_checks_to_run
 from meshkit_chaos.environments.kinds.compose.faults.network import describe_shared_network
 from meshkit_chaos.environments.kinds.compose.faults.processes import describe_shared_processes
 from meshkit_chaos.environments.kinds.compose.faults.requirements import list_network_faults, uses_action
@@ -133,6 +134,7 @@ async def survey_project(
 ) -> Survey:
     """Examine a project for these plans. Raises EnvironmentProblem."""
     model, original = await project.load_models()
+    await require_health_checks_to_run(engine, {name: one.get("healthcheck") for name, one in model["services"].items()})
     specs, local = specs_by_service(state), not (await locate_engine(engine)).remote
     services = {name: model["services"][service] for name, service in map_members_to_services(model, specs).items()}
     overrides = {name: ServiceOverrides(alias=spec.name, argv=spec.argv, env=spec.env) for name, spec in specs.items()}

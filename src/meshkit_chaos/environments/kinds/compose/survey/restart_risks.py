@@ -124,7 +124,8 @@ def _describe_risks(
         one = containers[name]
         restarts = one.exit_status is None and one.facts["HostConfig"]["RestartPolicy"]["Name"] not in {"", "no"}
         dynamic = {key for key, network in one.networks.items() if not (network.get("IPAMConfig") or {}).get("IPv4Address")}
-        return restarts and any(dynamic & containers[member].networks.keys() for member in members if exits or member != name)
+        others = (containers[member] for member in members if exits or member != name)
+        return restarts and any(other.can_keep_address and dynamic & other.networks.keys() for other in others)
 
     exits = _may_exit(plans)
     if limited := [

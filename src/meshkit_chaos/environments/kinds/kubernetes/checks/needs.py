@@ -37,6 +37,7 @@ class ClusterNeed(Enum):
     PROXY = "querying members through the API server's proxy"
     PROXY_POST = "sending POST requests to members"
     PORT_FORWARD = "querying members by port-forward"
+    PROXY_FALLBACK = "querying members if the proxy is blocked"
     CRASH = "kill"
     HOLD = "keeping a member stopped"
     LINKS = "links"
@@ -77,6 +78,7 @@ CHAOS_MESH_NEEDS: Final = (ClusterNeed.CRASH, ClusterNeed.HOLD, ClusterNeed.LINK
 LIMIT_NEEDS: Final = (ClusterNeed.CPU, ClusterNeed.MEMORY)
 EPHEMERAL_NEEDS: Final = (ClusterNeed.PROCESS_HELPER, ClusterNeed.NETWORK_HELPER)
 OPTIONAL_NEEDS: Final = (
+    ClusterNeed.PROXY_FALLBACK,
     ClusterNeed.METERING,
     ClusterNeed.NODE_HELPER,
     ClusterNeed.IMAGE_CHECK,
@@ -112,6 +114,7 @@ _RIGHTS: Final = {
     ClusterNeed.PROXY: [("", "pods/proxy", "get")],
     ClusterNeed.PROXY_POST: [("", "pods/proxy", "create")],
     ClusterNeed.PORT_FORWARD: [("", "pods/portforward", "get create")],
+    ClusterNeed.PROXY_FALLBACK: [("", "pods/portforward", "get create")],
     ClusterNeed.CRASH: [(_CHAOS_GROUP, "podchaos", "create get watch delete"), _DELETE_PODS],
     ClusterNeed.HOLD: [(_CHAOS_GROUP, "podchaos", "create get watch delete"), _DELETE_PODS],
     ClusterNeed.LINKS: [(_CHAOS_GROUP, "networkchaos", "create get watch delete"), _DELETE_PODS],
@@ -186,6 +189,8 @@ def find_cluster_needs(
     if mesh.reach != "direct":
         found.update(_need_of_check(check, description, mesh) for check in network_checks(description, scenarios))
         found.update(ClusterNeed.PORT_FORWARD for scenario in scenarios if scenario.workloads)
+    if mesh.reach == "auto" and found & {ClusterNeed.PROXY, ClusterNeed.PROXY_POST} and ClusterNeed.PORT_FORWARD not in found:
+        found.add(ClusterNeed.PROXY_FALLBACK)
     if mesh.helper_image:
         found = {instead for need in found for instead in _BUILT_IN.get(need, (need,))}
     if found.intersection(EPHEMERAL_NEEDS) and mesh.deploy is None:
@@ -193,6 +198,14 @@ def find_cluster_needs(
     if ClusterNeed.PROCESS_HELPER in found and mesh.pause_helper is not None:
         found.add(ClusterNeed.NODE_HELPER)
     return [need for need in ClusterNeed if need in found]
+
+
+def keeps_members_down(scenario: Scenario, mesh: KubernetesSettings) -> bool:
+    """Return whether a scenario keeps a container from starting. A ``restart`` needs the same rights, but does not."""
+    faults = (CATALOGUE[step.fault].given(step.parameters) for step in fault_steps(scenario.steps))
+    return ClusterNeed.HOLD in _needs_of_faults(scenario, mesh) or any(
+        "kill" in one.pulls and not one.momentary for one in faults
+    )
 
 
 def _needs_of_faults(scenario: Scenario, mesh: KubernetesSettings) -> Iterator[ClusterNeed]:

@@ -9,7 +9,7 @@ from typing import Final
 
 from meshkit_chaos.environments.kinds.kubernetes.actions.chaos_mesh import ONE_QUEUE_PER_LINK
 from meshkit_chaos.environments.kinds.kubernetes.actions.resource_limits import explain_cannot_limit
-from meshkit_chaos.environments.kinds.kubernetes.checks.needs import ClusterNeed
+from meshkit_chaos.environments.kinds.kubernetes.checks.needs import ClusterNeed, keeps_members_down
 from meshkit_chaos.environments.kinds.kubernetes.client.api import DRY_RUN, ApiRefusal, KubeApi
 from meshkit_chaos.environments.kinds.kubernetes.client.resources import (
     PODS,
@@ -97,6 +97,10 @@ def find_strategy_problems(strategies: Mapping[MemberGroup, Strategy], plan: Pla
 
 LIMITED_RESOURCE: Final = {"cpu-pressure": "cpu", "memory-pressure": "memory"}
 _USE_BUILT_IN: Final = f"add `helper_image: {PUBLIC_HELPER_IMAGE}` to the environment file"
+_HOLD_REMEDY: Final = (
+    "use the fault `restart` instead of `kill`, and `rolling-restart` or `stop_by: scaling` instead of `stop`; or exclude "
+    "namespace {namespace} in the `namespaceSelector` of that policy's webhook or binding"
+)
 _QUEUED_BY_CHAOS_MESH: Final = frozenset({*QDISCS_BY_FAULT, "packet-loss"})
 
 
@@ -144,6 +148,8 @@ async def find_plan_problems(
             await create_within_limits(api, PODS.path(mesh.namespace), client, DRY_RUN)
         except ApiRefusal as error:
             reasons.append(f"the cluster does not admit the pod that sends requests to Services: {error.said}")
+    if not keeps_members_down(plan.scenario, mesh):
+        needs = set(needs) - {ClusterNeed.IMAGE_HOLD}
     targeted = {mesh.group_of(member) for step in steps for member in possible_targets(step, plan, pods)}
     for group, pod in {mesh.group_of(member): pod for member, pod in pods.items() if pod.running}.items():
         relevant = needs if group in targeted else {ClusterNeed.NETWORK_HELPER}.intersection(needs)  # peers get rules too
@@ -177,7 +183,10 @@ async def _try_admission(
                 pod.path, {"spec": {"containers": [{"name": pod.container, "image": pod.image + HELD_SUFFIX}]}}, DRY_RUN
             )
         except ApiRefusal as error:
-            yield f"the cluster does not admit the change of image that keeps a member down: {_with_advice(error.said, pod)}"
+            reason = _with_advice(error.said, pod)
+            yield f"the cluster does not admit the change of image that keeps a member down: {reason}" + (
+                "" if reason != error.said else f" ({_HOLD_REMEDY.format(namespace=mesh.namespace)})"
+            )
 
 
 def _with_advice(rejection: str, pod: MemberPod) -> str:

@@ -12,6 +12,8 @@ import json
 import math
 import os
 import ssl
+import sys
+import tempfile
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -124,14 +126,21 @@ def build_tls_context(cluster: ClusterEntry, certificate: bytes) -> ssl.SSLConte
         if cluster.insecure_skip_tls_verify:
             tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         if certificate:
-            with os.fdopen(memfd_create("client-key"), "wb", buffering=0) as file:  # ssl reads only files; keep it off disk
-                file.write(certificate)
-                tls.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password="")
+            _load_client_certificate(tls, certificate)
     except (ssl.SSLError, ValueError) as error:
         raise EnvironmentProblem(
             f"the kubeconfig's certificates cannot be used: {error}", hint="they must be in PEM format"
         ) from None
     return tls
+
+
+def _load_client_certificate(tls: ssl.SSLContext, certificate: bytes) -> None:
+    """Load a certificate with its key. ``ssl`` reads only files, and only Linux can keep such a file off the disk."""
+    in_memory = sys.platform == "linux"
+    with os.fdopen(memfd_create("client-key"), "wb") if in_memory else tempfile.NamedTemporaryFile() as file:
+        file.write(certificate)
+        file.flush()
+        tls.load_cert_chain(f"/proc/self/fd/{file.fileno()}" if in_memory else file.name, password="")
 
 
 def _read_ca_certificate(cluster: ClusterEntry) -> bytes:

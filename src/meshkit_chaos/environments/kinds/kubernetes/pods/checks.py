@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections import defaultdict
+from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 from typing import Final
+
+import httpx2
 
 from meshkit_chaos.base.errors import CannotRun, EnvironmentProblem
 from meshkit_chaos.environments.commands import allowlist
@@ -15,13 +19,13 @@ from meshkit_chaos.environments.commands.processes import MARKER_VARIABLE
 from meshkit_chaos.environments.commands.subprocess import CommandResult, Ledger
 from meshkit_chaos.environments.kinds.kubernetes.actions.context import ActionContext
 from meshkit_chaos.environments.kinds.kubernetes.injector.launcher import HelperLauncher
-from meshkit_chaos.environments.kinds.kubernetes.injector.service_client import copy
 from meshkit_chaos.environments.kinds.kubernetes.pods.connections import (
     API_SERVER,
     ConnectOnlyConnector,
     PodConnector,
     build_pod_client,
 )
+from meshkit_chaos.environments.kinds.kubernetes.pods.routes import ForwardedPorts
 from meshkit_chaos.environments.kinds.kubernetes.state import pin_commands
 from meshkit_chaos.environments.members.checks import (
     command_result,
@@ -29,15 +33,24 @@ from meshkit_chaos.environments.members.checks import (
     reconnect_unless_member,
     run_redacted_check,
 )
+from meshkit_chaos.environments.members.requests import address_of
 from meshkit_chaos.environments.network.timeouts import pause_stopwatch, register_relay
 from meshkit_chaos.environments.network.vantage_point import NetworkLocation
 from meshkit_chaos.environments.secrets.resolution import Secrets
 from meshkit_chaos.environments.state import EnvironmentState, MemberSpec, ports_of
+from meshkit_chaos.environments.templates import render
 from meshkit_chaos.environments.workload_clients.access import ClientAccess
-from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, TcpCheck
+from meshkit_chaos.slo import Check, CheckResult, CommandCheck, Duration, HttpCheck, TcpCheck
 from meshkit_chaos.slo.probe import ReadyCheck
 
 _LOOPBACK: Final = "127.0.0.1"
+
+
+async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with contextlib.closing(writer), contextlib.suppress(OSError):
+        while chunk := await reader.read(65536):
+            writer.write(chunk)
+            await writer.drain()
 
 
 class LocalPorts:
@@ -61,7 +74,7 @@ class LocalPorts:
     async def _relay(self, host: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
             far_reader, far_writer = await self._reach.connect(host, port)
-            await asyncio.gather(copy(reader, far_writer), copy(far_reader, writer))
+            await asyncio.gather(_copy(reader, far_writer), _copy(far_reader, writer))
 
     def close(self) -> None:
         for server in self._servers.values():
@@ -78,6 +91,8 @@ class PodChecker:
         self._specs = {spec.name: spec for spec in state.members}
         hosts = {spec.values["member.host"]: spec.name for spec in state.members}
         self.reach = PodConnector(scope, launcher, hosts=hosts)
+        self.reach.forwarded_ports = self.forwarded_ports = ForwardedPorts(folder)
+        self._scope, self._description = scope, state.description
         self.client = build_pod_client(self.reach, state.description.tls, Path(self._document).parent)
         self.may_run = allowlist.NO_COMMANDS
         self._local_ports = LocalPorts(self.reach)
@@ -86,6 +101,24 @@ class PodChecker:
         self._marker, self._connection = state.marker, scope.api.connection
         self._has_own_kubeconfig = "KUBECONFIG" in state.description.env
 
+    async def choose_routes(self, checks: Iterable[Check]) -> list[str]:
+        """With ``reach: auto``, use a port-forward for these checks' ports if the proxy is blocked, and describe each port."""
+        hosts: defaultdict[int, set[str]] = defaultdict(set)
+        ready = {spec.values["member.host"].lower() for name, spec in self._specs.items() if self._is_ready(name)}
+        for check in (one for one in checks if isinstance(one, HttpCheck) and self._scope.mesh.reach == "auto"):
+            for spec in self._specs.values():
+                with contextlib.suppress(EnvironmentProblem, ValueError, httpx2.InvalidURL):  # it may be for other members
+                    host, port = (render(part, spec.values).lower() for part in address_of(check, self._description))
+                    url = f"{'https' if check.url.startswith('https:') else 'http'}://{host}:{port}/"
+                    if host in ready and self.reach.can_proxy(httpx2.Request(check.method, url, headers=check.headers)):
+                        hosts[int(port)].add(host)
+        by_tunnel = partial(self._workload_client.send, stream=True)
+        choose = partial(self.forwarded_ports.choose, by_proxy=self.reach.send_by_proxy, by_tunnel=by_tunnel)
+        return [note for port in sorted(hosts) if (note := await choose(port, sorted(hosts[port])))]
+
+    def _is_ready(self, member: str) -> bool:
+        return (pod := self._pods.last.get(member)) is not None and pod.ready and not pod.terminating
+
     def workload_access(self) -> ClientAccess:
         """Return the way from a workload's clients to the members."""
         return ClientAccess(
@@ -93,6 +126,8 @@ class PodChecker:
             location=lambda _: self.reach,
             locate=lambda member: self._local_ports.locate(self._specs[member]),
             http=self._workload_client,
+            tls=(self._description.tls, Path(self._document).parent),
+            watch_relay=self.reach.watch_relay,
             secrets=self._secrets,
             may_run=self.may_run,
             folder=Path(self._document).parent,

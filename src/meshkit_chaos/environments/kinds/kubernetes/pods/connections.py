@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -116,6 +116,7 @@ class PodConnector(HostLocation):
         )
         self._hosts = {host.lower(): member for host, member in hosts.items()}
         self._proxy, self._forwarder = PodProxy(self._connection), PortForwarder(self._connection)
+        self.forwarded_ports: Container[int] = ()
         self.services = ServiceConnector(scope, launcher, self._forwarder)
 
     @cached_property
@@ -148,6 +149,11 @@ class PodConnector(HostLocation):
             self.services.register_probe()
         elif self.uses_tunnel(host) and (pod := self._pods.addressed(self._hosts[host.lower()])) is not None:
             register_relay(f"the port-forward to {pod.name}", lambda: self._forwarder.ping(self._namespace, pod.name, port))
+
+    def watch_relay(self, host: str, port: int) -> bool:
+        """Register a way to test the port-forward to a host, and return whether it passes on a close late."""
+        self.register_tunnel_probe(host, port)
+        return self.uses_tunnel(host)
 
     async def _pod_for_host(self, host: str) -> MemberPod:
         """Return the pod of the member with this host name. Raises ConnectionError if there is no pod with an address."""
@@ -183,7 +189,7 @@ class PodConnector(HostLocation):
         """Return an HTTP client that never uses the API server's proxy."""
 
         async def on_response(response: httpx2.Response) -> None:
-            if self.uses_tunnel(response.url.host) or self._uses_client_pod(response.url.host):
+            if self.uses_tunnel(response.url.host):
                 allow_for_late_close(response)
 
         client = member_client(
@@ -193,7 +199,7 @@ class PodConnector(HostLocation):
         return client
 
     def can_proxy(self, request: httpx2.Request) -> bool:
-        """Return whether a request can go through the API server's proxy.
+        """Return whether a request can go through the API server's proxy, unless the cluster blocks that.
 
         The proxy neither presents nor verifies certificates, and does not forward ``Authorization`` or ``Host``.
         """
@@ -238,7 +244,7 @@ class _PodTransport(httpx2.AsyncBaseTransport):
         self._reach, self._tcp_clients = reach, defaultdict(build_tcp_client, {"": build_tcp_client()})
 
     async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
-        if self._reach.can_proxy(request):
+        if self._reach.can_proxy(request) and (request.url.port or 80) not in self._reach.forwarded_ports:
             return await self._reach.send_by_proxy(request)
         self._reach.register_tunnel_probe(request.url.host, request.url.port or (443 if request.url.scheme == "https" else 80))
         return await self._tcp_clients[self._reach.pool_of(request.url.host)].send(request, stream=True)

@@ -7,8 +7,6 @@ those of real clients, so they also meet endpoints that are added or removed lat
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import contextvars
 import re
 from collections.abc import Iterable
 from typing import Final
@@ -23,12 +21,11 @@ from meshkit_chaos.environments.kinds.kubernetes.injector.manifests import (
     SERVICE_CLIENT_PORT,
     build_service_client,
 )
+from meshkit_chaos.environments.kinds.kubernetes.pods.service_tunnel import CLIENT_POD, ServiceTunnel
 from meshkit_chaos.environments.network.isolated.client import Streams
 from meshkit_chaos.environments.network.timeouts import pause_stopwatch, register_relay, report_tool_failure
 
 _SERVICE_HOST: Final = re.compile(r"(.+\.svc)(\..+)?")
-_CLIENT_POD: Final = "the client pod"
-_SPARES_PER_MEMBER: Final = 4
 
 
 def service_name_of(host: str) -> str:
@@ -43,9 +40,8 @@ class ServiceConnector:
     def __init__(self, scope: ActionContext, launcher: HelperLauncher, forwarder: PortForwarder) -> None:
         self._scope, self._launcher, self._forwarder = scope, launcher, forwarder
         self._pod = ""
-        self._unused: list[Streams] = []
-        """Spare tunnels, and those whose last request was rejected, so that an outage does not flood the API server."""
-        self._refill: asyncio.Task[None] | None = None
+        self._tunnel: ServiceTunnel | None = None
+        self._opening = asyncio.Lock()
 
     async def start(self) -> None:
         """Start the client pod, and wait until it listens. Raises EnvironmentProblem."""
@@ -56,7 +52,7 @@ class ServiceConnector:
         metadata = scope.metadata(f"{HELPER_PREFIX}client", "")
         manifest = build_service_client(metadata, scope.mesh.helper_image, beside, scope.namespace)
         self._pod = await self._launcher.create_pod(scope.namespace, manifest)
-        async with fail_after(scope.action_timeout, f"{_CLIENT_POD} {self._pod} did not respond"):
+        async with fail_after(scope.action_timeout, f"{CLIENT_POD} {self._pod} did not respond"):
             while True:
                 try:
                     return await self._ping()
@@ -65,67 +61,42 @@ class ServiceConnector:
 
     def register_probe(self) -> None:
         """Register a way to test the client pod, so that its delays are not blamed on the members."""
-        register_relay(_CLIENT_POD, self._ping)
+        register_relay(CLIENT_POD, self._ping)
 
     async def connect(self, host: str, port: int) -> Streams:
         """Open a connection to a Service. Raises OSError."""
         self.register_probe()
         try:
-            with pause_stopwatch(_CLIENT_POD):
-                streams = await self._open()
+            with pause_stopwatch(CLIENT_POD):
+                tunnel = await self._open()
         except OSError as error:
-            report_tool_failure(f"{_CLIENT_POD} failed: {error}")
+            report_tool_failure(f"{CLIENT_POD} failed: {error}")
             raise
-        if self._refill is None or self._refill.done():  # its own context keeps its delays out of this request's time
-            self._refill = asyncio.create_task(self._open_spares(), context=contextvars.Context())
-        if problem := await _request(streams, f"{service_name_of(host)} {port}"):
-            self._unused.append(streams)
-            raise ConnectionRefusedError(f"{host}:{port}: {problem}")
-        return streams
+        return await tunnel.connect(service_name_of(host), port)
 
-    async def _open_spares(self) -> None:
-        """Open tunnels in advance. Each takes a TLS handshake with the API server, which would make a probe late."""
-        with contextlib.suppress(OSError):  # the next request reports it
-            while len(self._unused) < _SPARES_PER_MEMBER * len(self._scope.pods.members):
-                self._unused.append(await self._open_tunnel())
-
-    async def _open_tunnel(self) -> Streams:
-        return await self._forwarder.connect(self._scope.namespace, self._pod, SERVICE_CLIENT_PORT)
-
-    async def _open(self) -> Streams:
-        """Return a tunnel on which the client pod has just responded."""
+    async def _open(self) -> ServiceTunnel:
+        """Return the tunnel to the client pod, and open a new one if it has ended."""
         if not self._pod:
             raise ConnectionError("it runs only during a run with `.svc` in the address of a probe or workload")
-        while self._unused and self._unused[0][0].at_eof():  # a load balancer may close idle tunnels
-            self._unused.pop(0)[1].close()
-        streams = self._unused.pop(0) if self._unused else await self._open_tunnel()
-        await _request(streams, "")
-        return streams
+        async with self._opening:
+            if self._tunnel is None or not self._tunnel.is_open:
+                await self.close()
+                self._tunnel = ServiceTunnel(
+                    await self._forwarder.connect(self._scope.namespace, self._pod, SERVICE_CLIENT_PORT)
+                )
+            return self._tunnel
 
     async def _ping(self) -> None:
-        self._unused.append(await self._open())
+        tunnel = await self._open()
+        try:
+            await tunnel.ping()
+        except asyncio.CancelledError:  # it timed out, and a load balancer may have dropped the tunnel silently
+            tunnel.abandon()
+            raise
 
     async def close(self) -> None:
-        if self._refill is not None:
-            self._refill.cancel()
-            await asyncio.wait([self._refill])
-        while self._unused:
-            self._unused.pop()[1].close()
-
-
-async def _request(streams: Streams, line: str) -> str:
-    """Send a line to the client pod, and return its error or "". Without a response, close the tunnel and raise OSError."""
-    (reader, writer), response = streams, b""
-    try:
-        writer.write(f"{line}\n".encode())
-        response = await reader.readline()
-    finally:
-        if not response:
-            writer.close()
-    if not response:
-        report_tool_failure(f"{_CLIENT_POD} closed the connection")
-        raise ConnectionResetError(f"{_CLIENT_POD} closed the connection")
-    return response.decode(errors="replace").strip()
+        if self._tunnel is not None:
+            await self._tunnel.close()
 
 
 def cluster_addresses(service: KubeObject) -> tuple[str, ...]:

@@ -51,11 +51,14 @@ class MemberClients:
     @cached_property
     def connecting(self) -> httpx2.AsyncClient:
         """The HTTP client that verifies certificates and opens a new connection for each request."""
+        return member_client(*self.tls, connect=self._connect, limits=_NO_KEEP_ALIVE)
+
+    @property
+    def tls(self) -> tuple[TlsFiles | None, Path]:
+        """The certificates with which a user would connect, and the folder of their relative paths."""
         if self._issued is None:
-            return member_client(
-                self._description.tls, Path(self._description.path).parent, connect=self._connect, limits=_NO_KEEP_ALIVE
-            )
-        return member_client(self._issued.observer_tls_files(), Path(), connect=self._connect, limits=_NO_KEEP_ALIVE)
+            return self._description.tls, Path(self._description.path).parent
+        return self._issued.observer_tls_files(), Path()
 
     def client_for_checks(self, *, keep_alive: bool) -> httpx2.AsyncClient:
         """Return the HTTP client for a check that should see a member as a user would.

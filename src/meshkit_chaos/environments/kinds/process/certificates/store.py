@@ -235,7 +235,11 @@ class CertificateStore:
 
     def observer_tls_files(self, *, insecure: bool = False) -> TlsFiles:
         """Return the client certificate, key and trusted authority with which the tool connects to members."""
-        own = self._folder / _OBSERVER
+        return self.tls_files_of(_OBSERVER, insecure=insecure)
+
+    def tls_files_of(self, name: str, *, insecure: bool = False) -> TlsFiles:
+        """Return the certificate, key and authority that a program was deployed with."""
+        own = self._folder / name
         return TlsFiles(ca=str(own / AUTHORITY), certificate=str(own / CERT), key=str(own / KEY), insecure=insecure)
 
     def _default_validity(self) -> Validity:

@@ -6,17 +6,15 @@ Go calls the kernel directly. A program that uses jemalloc reads the time before
 
 from __future__ import annotations
 
-import os
 import shutil
 from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final
 
-from meshkit_chaos.base.errors import ChaosError
-from meshkit_chaos.environments.binaries import elf, toolchains
-from meshkit_chaos.environments.binaries.reader import Malformed
-from meshkit_chaos.environments.binaries.verification import FileSource, NotReadable, open_regular_file
-from meshkit_chaos.environments.kinds.process.specs import find_binary
+from meshkit_chaos.base.errors import ChaosError, EnvironmentProblem
+from meshkit_chaos.environments.binaries import toolchains
+from meshkit_chaos.environments.kinds.process.executables import read_image
+from meshkit_chaos.environments.kinds.process.specs import find_program
 from meshkit_chaos.environments.templates import render
 from meshkit_chaos.scenario.environment.binaries import binary_name_of
 from meshkit_chaos.scenario.environment.model import EnvironmentDescription
@@ -31,53 +29,44 @@ def find_unchangeable_clocks(description: EnvironmentDescription, among: Collect
 
     Only the members in ``among`` are checked, or all if it is empty. A program that does not exist yet is skipped.
     """
-    members: dict[tuple[Path, bool], list[str]] = {}
+    members: dict[Path, list[str]] = {}
     for member in description.members:
-        if (not among or member.name in among) and (program := _resolve_program(member.command, description)) is not None:
-            members.setdefault((program, "LD_PRELOAD" in member.env), []).append(member.name)
-    for (program, preloads), names in members.items():
-        if reason := faketime_incompatibility(program, preloads=preloads):
+        if (not among or member.name in among) and (program := resolve_program(member.command, description)) is not None:
+            members.setdefault(program, []).append(member.name)
+    for program, names in members.items():
+        if reason := faketime_incompatibility(program):
             yield f"the clock of {', '.join(names)} cannot be changed: {reason}"
 
 
-def faketime_incompatibility(program: Path, *, preloads: bool = False) -> str:
-    """Return why ``libfaketime`` cannot change a program's time, or an empty string if it can or that is unknown.
-
-    ``preloads`` means that the program's environment sets ``LD_PRELOAD``, which may replace its allocator.
-    """
+def faketime_incompatibility(program: Path) -> str:
+    """Return why ``libfaketime`` cannot change a program's time, or an empty string if it can or that is unknown."""
     file = _resolve_interpreter(program)
-    try:
-        descriptor = open_regular_file(file)
-    except NotReadable:
+    if (image := read_image(file)) is None:
         return ""
-    try:
-        source = FileSource(descriptor)
-        if source.read(0, 4) != elf.MAGIC:
-            return ""
-        image = elf.read_elf(source)
-    except (Malformed, OSError):
-        return ""
-    finally:
-        os.close(descriptor)
     if toolchains.GO_SECTION in image.sections:
         return f"{file} is written in Go, which reads the time from the kernel and not through the C library"
     if image.static:
         return f"{file} is statically linked, so it does not read the time through the system's C library"
     if "/ld-musl-" in image.loader:
         return f"{file} uses musl, and libfaketime needs the GNU C library"
-    if not preloads and any(name.startswith("libjemalloc.") for name in image.linked):
-        return f"{file} uses jemalloc, which is incompatible with libfaketime; {_ALLOCATOR_HINT}"
     return ""
 
 
-def _resolve_program(command: tuple[str, ...], description: EnvironmentDescription) -> Path | None:
+def require_working_allocator(program: Path) -> None:
+    """Raise EnvironmentProblem if a program would hang as soon as it is started with ``libfaketime``."""
+    file = _resolve_interpreter(program)
+    if (image := read_image(file)) and any(name.startswith("libjemalloc.") for name in image.linked):
+        raise EnvironmentProblem(f"{file} uses jemalloc, which hangs at start-up with `clock`", hint=_ALLOCATOR_HINT)
+
+
+def resolve_program(command: tuple[str, ...], description: EnvironmentDescription) -> Path | None:
     """Return the path of the program that a member's command runs, or None if it cannot be resolved yet."""
     values = {f"var.{name}": text for name, text in description.vars.items()}
     folder = Path(description.path).parent
     try:
         if binary := binary_name_of(command):
             return folder / render(description.binaries[binary].path, values) / render(command[0].partition("/")[2], values)
-        return Path(find_binary(render(command[0], values)))
+        return Path(find_program(command[0], description, values))
     except (ChaosError, IndexError):
         return None
 

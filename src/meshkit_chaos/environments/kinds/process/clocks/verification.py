@@ -18,6 +18,7 @@ from typing import Final
 
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.commands.helper_timeouts import helper_timeout
 from meshkit_chaos.environments.commands.processes import MarkedProcess
 from meshkit_chaos.environments.kinds.process.clocks import libfaketime
 from meshkit_chaos.environments.kinds.process.clocks.libfaketime import ClockShift
@@ -109,7 +110,7 @@ def _is_faketime_incompatible(program: Path, _inode: int) -> bool:
     """Return whether ``libfaketime`` cannot affect a program. ``_inode`` only serves as part of the cache key."""
     from meshkit_chaos.environments.kinds.process.clocks.compatibility import faketime_incompatibility  # noqa: PLC0415  # too heavy for the watchdog's start
 
-    return bool(faketime_incompatibility(program, preloads=True))
+    return bool(faketime_incompatibility(program))
 
 
 # Measure a member's clock by starting a small program with the same clock and asking it for the time.
@@ -192,7 +193,7 @@ async def start_clock_probe(variables: Mapping[str, str]) -> AsyncIterator[Clock
     except OSError as error:
         raise EnvironmentProblem(f"cannot start a test program to read the member's clock: {error.strerror}") from error
     try:
-        async with asyncio.timeout(_TIMEOUT_S):
+        async with helper_timeout(process.pid, _TIMEOUT_S):
             yield ClockProbe(process)
     except (TimeoutError, ConnectionError) as error:
         raise EnvironmentProblem(f"the member's clock could not be read within {_TIMEOUT_S:g} s") from error

@@ -9,7 +9,6 @@ from meshkit_chaos.environments.kinds.process.impairments.handler import Conditi
 from meshkit_chaos.environments.kinds.process.impairments.lifecycle import MemberConditions
 from meshkit_chaos.environments.kinds.process.impairments.registry import (
     condition_unavailable_reason,
-    describe_unsupported_faults,
 )
 
 __all__ = [
@@ -17,5 +16,4 @@ __all__ = [
     "MemberConditions",
     "MemberContext",
     "condition_unavailable_reason",
-    "describe_unsupported_faults",
 ]

@@ -2,11 +2,15 @@
 
 Both cgroup v1 and v2 are supported. A cgroup that belongs to another program, such as a service manager or container engine, is
 neither changed nor left. If the tool runs in one that was not delegated to it, the controller is reported as unavailable.
+
+In cgroup v2, a cgroup that limits its children may hold no processes. Before the first fault, the processes of a delegated
+cgroup therefore move into a leaf, beside which the members' cgroups are created. The leaf lasts as long as its parent.
 """
 
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import time
 from collections.abc import Iterable, Iterator, Mapping
@@ -23,13 +27,20 @@ Limits = Mapping[Version, Mapping[str, str]]
 """The values to write to a cgroup's files, by cgroup version and file name."""
 PREFIX: Final = "meshkit-chaos-"
 """The prefix of the name of every cgroup that this tool creates. The marker and the member follow."""
+_LEAF: Final = "meshkit-chaos"
 _PROCESSES: Final = "cgroup.procs"
 _SUBTREE_CONTROL: Final = "cgroup.subtree_control"
 _RUN_AS_ROOT_HINT: Final = "run as root, outside any other tool's cgroup"
 _DELEGATED: Final = ("user.delegate", "trusted.delegate")
-_DELEGATION_HINT: Final = "run with a delegated cgroup: systemd-run --pipe --wait -p Delegate=yes -p DelegateSubgroup=runner …"
+DELEGATED_SCOPE: Final = (
+    'sudo -E systemd-run --scope -p Delegate=yes -p User="$USER" '
+    'setpriv --reuid "$USER" --regid "$(id -g)" --init-groups env PATH="$PATH"'
+)
+"""The shell words that run a command as the same user in a delegated cgroup. ``--uid`` would lose the user's groups."""
+_DELEGATION_HINT: Final = f"run it in a delegated cgroup: {DELEGATED_SCOPE} COMMAND"
+_CONTAINER_HINT: Final = "run as root, and start a container with --privileged"
 _MOVE_ATTEMPTS: Final = 5
-_REMOVE_ATTEMPTS: Final = 50
+_BUSY_ATTEMPTS: Final = 500
 _POLL_INTERVAL_S: Final = 0.01
 
 
@@ -56,8 +67,9 @@ class CgroupTree:
             location = self._locate_v1(controller, self.root / controller, paths[controller])
         else:
             location = self._locate_v2(controller, paths.get("", "/"))
-        if not os.access(location.parent, os.W_OK) or not os.access(location.home / _PROCESSES, os.W_OK):
-            raise EnvironmentProblem(f"cgroups cannot be created in {location.parent}", hint="run as root")
+        if not os.access(location.parent, os.W_OK) or not os.access(location.parent / _PROCESSES, os.W_OK):
+            hint = _DELEGATION_HINT if location.version == 2 and location.parent != self.root else _CONTAINER_HINT
+            raise EnvironmentProblem(f"cgroups cannot be created in {location.parent}", hint=hint)
         return location
 
     def is_v1(self, controller: Controller) -> bool:
@@ -74,18 +86,22 @@ class CgroupTree:
         return CgroupLocation(home, home, 1)
 
     def _locate_v2(self, controller: Controller, own: str) -> CgroupLocation:
-        """Return where v2 cgroups can be created: at the root, or in a delegated ancestor that holds no processes."""
+        """Return where v2 cgroups can be created: at the root, or in the nearest delegated cgroup, such as a container's."""
         root = self.root if (self.root / "cgroup.controllers").exists() else self.root / "unified"
         if controller not in read_words(root / "cgroup.controllers"):
             raise EnvironmentProblem(f"this kernel has no {controller} cgroup controller")
         home = _own_cgroup_directory(root, own)
+        if home.name == _LEAF:
+            home = home.parent
+        if home == root and (root / "cgroup.type").exists():  # the machine's real root lacks this file
+            return CgroupLocation(root, root / _LEAF, 2)
         if home == root and controller in read_words(root / _SUBTREE_CONTROL):
             return CgroupLocation(root, root, 2)
-        for parent in home.parents if home != root else ():
+        for parent in (home, *home.parents):
             if parent == root:
                 break
             if _is_delegated(parent) and controller in read_words(parent / "cgroup.controllers"):
-                return CgroupLocation(parent, home, 2)
+                return CgroupLocation(parent, home / _LEAF if parent == home else home, 2)
         raise _foreign_cgroup_error(controller, own, _DELEGATION_HINT)
 
     def _own_paths(self) -> dict[str, str]:
@@ -167,7 +183,7 @@ class MemberCgroup:
     def remove(self) -> str:
         """Remove the cgroup after the member's processes have exited. Returns an error message, or an empty string."""
         folder = self.folder
-        for _ in range(_REMOVE_ATTEMPTS if folder else 0):
+        for _ in range(_BUSY_ATTEMPTS if folder else 0):
             assert folder is not None
             try:
                 folder.rmdir()
@@ -186,7 +202,7 @@ class MemberCgroup:
         self._record.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         self._record.write_text(f"{group.folder}\n{group.home}\n{group.version}\n", encoding="utf-8")
         if location.version == 2 and self._controller not in read_words(location.parent / _SUBTREE_CONTROL):
-            (location.parent / _SUBTREE_CONTROL).write_text(f"+{self._controller}", encoding="ascii")
+            _enable_controller(location, self._controller)
         group.folder.mkdir(exist_ok=True)
         return group
 
@@ -231,6 +247,22 @@ def read_number(path: Path) -> int:
     return int(words[0]) if words and words[0].lstrip("-").isdecimal() else 0
 
 
+def _enable_controller(location: CgroupLocation, controller: Controller) -> None:
+    """Move the parent's own processes to the home cgroup, and enable a controller. Other runs may do so at the same time."""
+    location.home.mkdir(exist_ok=True)
+    for attempts_left in reversed(range(_BUSY_ATTEMPTS)):
+        for pid in cgroup_pids(location.parent):
+            _move_to_cgroup(pid, location.home)
+        try:
+            (location.parent / _SUBTREE_CONTROL).write_text(f"+{controller}", encoding="ascii")
+        except OSError as error:
+            if error.errno != errno.EBUSY or not attempts_left:
+                raise
+            time.sleep(_POLL_INTERVAL_S)  # a process was forking or exiting
+        else:
+            return
+
+
 def _move_to_cgroup(pid: int, group: Path) -> None:
     with contextlib.suppress(ProcessLookupError):
         (group / _PROCESSES).write_text(str(pid), encoding="ascii")
@@ -249,7 +281,9 @@ def _own_cgroup_directory(root: Path, own: str) -> Path:
 
 
 def _is_delegated(folder: Path) -> bool:
-    """Return whether systemd has marked a cgroup as delegated, which allows creating child cgroups."""
+    """Return whether a cgroup was handed to this user or marked as delegated by systemd, which allows child cgroups."""
+    if folder.stat().st_uid == os.geteuid() != folder.parent.stat().st_uid:
+        return True
     for name in _DELEGATED:
         with contextlib.suppress(OSError):
             if os.getxattr(folder, name) == b"1":

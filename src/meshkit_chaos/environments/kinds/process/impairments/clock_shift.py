@@ -11,6 +11,7 @@ from typing import Final
 
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.commands.helper_timeouts import helper_timeout
 from meshkit_chaos.environments.commands.processes import MarkedProcess, find_marked, kill_processes
 from meshkit_chaos.environments.kinds.process.clocks import libfaketime
 from meshkit_chaos.environments.kinds.process.clocks.libfaketime import ClockFile
@@ -126,7 +127,8 @@ async def _shift_clock(member: MemberContext, file: ClockFile, requested: Sequen
             stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.DEVNULL,
         )
-        await asyncio.wait_for(process.wait(), _START_TIMEOUT_S)
+        async with helper_timeout(process.pid, _START_TIMEOUT_S):
+            await process.wait()
 
 
 def _reset_clock(member: MemberContext, file: ClockFile) -> None:

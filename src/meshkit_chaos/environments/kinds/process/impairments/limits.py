@@ -13,6 +13,7 @@ from typing import Final
 
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import EnvironmentProblem
+from meshkit_chaos.environments.commands.processes import kill_processes
 from meshkit_chaos.environments.kinds.process.impairments.cgroups import (
     CgroupTree,
     Limits,
@@ -120,6 +121,8 @@ def _load_limit_record(member: MemberContext) -> tuple[int, int, int, int]:
 _PROC: Final = Path("/proc")
 _INITIAL_USAGE_FILE: Final = "in-all"
 _LIMIT_RECORD: Final = "since"
+_MAIN_PROCESS_FILE: Final = "main"
+_KILL_TIMEOUT_S: Final = 2.0
 _MIN_LIMIT_BYTES: Final = 2**16
 _NO_LIMIT: Final[Limits] = {1: {"memory.limit_in_bytes": "-1"}, 2: {"memory.max": "max", "memory.swap.max": "max"}}
 
@@ -141,6 +144,7 @@ class MemoryLimitHandler:
         """Limit a member's memory as the strictest fault in ``conditions`` requires, or remove the limit if there is none."""
         limits = [limit for limit in conditions if isinstance(limit, MemoryLimit)]
         group, usage_file = MemberCgroup(member, "memory"), member.notes / _INITIAL_USAGE_FILE
+        _end_orphans(member, group.folder)
         if not limits:
             usage_file.unlink(missing_ok=True)
             (member.notes / _LIMIT_RECORD).unlink(missing_ok=True)
@@ -152,6 +156,8 @@ class MemoryLimitHandler:
                 return  # the limit is relative to what a ready member uses
             usage_file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             usage_file.write_text(str(used), encoding="ascii")
+        if member.processes and not member.starting:
+            (member.notes / _MAIN_PROCESS_FILE).write_text(member.processes[0].identity, encoding="ascii")
         before = read_number(usage_file)
         total = before + min(round(limit.more + limit.growth * before) for limit in limits)
         if read_words(member.notes / _LIMIT_RECORD)[:1] != [str(total)]:  # hits of an earlier limit must not count
@@ -170,11 +176,10 @@ class MemoryLimitHandler:
         if folder is None or not (member.notes / _INITIAL_USAGE_FILE).exists():
             return None
         is_v2, inside = (folder / "memory.max").exists(), cgroup_pids(folder)
-        events = read_counters(folder / ("memory.events" if is_v2 else "memory.oom_control"))
         return {
             Figure.EXTRA_BYTES_LIMIT: float(read_number(folder / ("memory.max" if is_v2 else "memory.limit_in_bytes"))),
             Figure.LIMIT_HITS: float(_count_limit_hits(folder) - sum(map(int, read_words(member.notes / _LIMIT_RECORD)[1:]))),
-            Figure.PROCESSES_KILLED: float(events.get("oom_kill", 0)),
+            Figure.PROCESSES_KILLED: float(_count_kills(folder)),
             Figure.PROCESSES_OUTSIDE: float(sum(process.pid not in inside for process in member.processes)),
         }
 
@@ -187,6 +192,21 @@ class MemoryLimitHandler:
         """Return the anonymous resident memory of all the member's processes, in bytes."""
         files = (self._proc / str(process.pid) / "status" for process in member.processes)
         return sum(1024 * _read_status_kb(file, "RssAnon:") for file in files)
+
+
+def _end_orphans(member: MemberContext, folder: Path | None) -> None:
+    """End a member whose main process the kernel has killed, as a service manager would. Its children would pass for it."""
+    record = member.notes / _MAIN_PROCESS_FILE
+    main = read_words(record)
+    is_gone = bool(main) and not any(process.identity in main for process in member.processes)
+    if is_gone and not member.starting and folder is not None and _count_kills(folder):
+        kill_processes(member.processes, within_s=_KILL_TIMEOUT_S)
+    record.unlink(missing_ok=True)
+
+
+def _count_kills(folder: Path) -> int:
+    """Return how many processes the kernel has killed for the memory limit of the cgroup in ``folder``."""
+    return (read_counters(folder / "memory.events") or read_counters(folder / "memory.oom_control")).get("oom_kill", 0)
 
 
 def _memory_settings(size: int) -> Limits:

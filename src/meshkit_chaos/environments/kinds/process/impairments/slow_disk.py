@@ -14,13 +14,14 @@ from typing import Final
 
 from meshkit_chaos.base.clock import SystemClock
 from meshkit_chaos.base.errors import EnvironmentProblem
-from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason, has_disk
+from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reason, empty_page_cache, has_disk
 from meshkit_chaos.environments.kinds.process.impairments.cgroups import (
     CgroupTree,
     Limits,
     MemberCgroup,
     cgroup_pids,
     cgroup_unavailable_reason,
+    read_counters,
     read_words,
 )
 from meshkit_chaos.environments.kinds.process.impairments.handler import MemberContext
@@ -34,6 +35,9 @@ _LIMIT_RECORD: Final = "since"
 _IN_FLIGHT: Final = 8
 """The index of the number of in-flight requests in a device's ``stat`` file."""
 _STALL_WINDOW_S: Final = 0.01
+_FREEZE_POLLS: Final = 100
+_HANDOVER_S: Final = 0.5
+"""The kernel assigns a busy file to its new writer's cgroup only after a few writes, and in the background."""
 
 
 class SlowDiskHandler:
@@ -43,9 +47,9 @@ class SlowDiskHandler:
         self._tree = tree or CgroupTree()
 
     def unavailable_reason(self) -> str:
-        return disks_unavailable_reason() or cgroup_unavailable_reason(
-            self._tree, "blkio" if self._tree.is_v1("blkio") else "io"
-        )
+        if self._tree.is_v1("blkio"):
+            return disks_unavailable_reason() or cgroup_unavailable_reason(self._tree, "blkio")
+        return disks_unavailable_reason() or cgroup_unavailable_reason(self._tree, "io", "memory")
 
     def variables(self, member: MemberContext) -> Mapping[str, str]:
         del member
@@ -64,7 +68,14 @@ class SlowDiskHandler:
             raise EnvironmentProblem(f"{member.spec.name} has no disk of its own, and a shared disk is never slowed down")
         size = min((item.size for item in limits if item.size), default=0)
         operations = min((item.operations for item in limits if item.operations), default=0)
-        group.enter(self._tree, _throttle_settings(_device_number(member), size, operations))
+        takes_over = not self._tree.is_v1("blkio") and not (member.notes / _LIMIT_RECORD).exists()
+        try:
+            if takes_over:
+                await self._release_cached_files(member)
+        finally:
+            group.enter(self._tree, _throttle_settings(_device_number(member), size, operations))
+        if takes_over:
+            await asyncio.sleep(_HANDOVER_S)
         if _load_limit_record(member)[:2] != (size, operations):
             record = (size, operations, SystemClock().monotonic_ns(), *_read_disk_counters(_device_number(member)))
             (member.notes / _LIMIT_RECORD).write_text(" ".join(map(str, record)), encoding="ascii")
@@ -96,6 +107,19 @@ class SlowDiskHandler:
         """Remove the member's I/O cgroup at teardown, and return a message if it still exists."""
         error = self._io_cgroup(member).remove()
         return [error] if error else []
+
+    async def _release_cached_files(self, member: MemberContext) -> None:
+        """Freeze a member, and empty its page cache. The throttle's settings let it continue.
+
+        In cgroup v2, a buffered write counts for the memory cgroup that cached the page, and not for that of the writer.
+        """
+        self._io_cgroup(member).enter(self._tree, {2: {}})  # the revert must find the cgroup before it is frozen
+        folder = MemberCgroup(member, "memory").enter(self._tree, {2: {"cgroup.freeze": "1"}})
+        for _ in range(_FREEZE_POLLS):
+            if read_counters(folder / "cgroup.events").get("frozen"):
+                break
+            await asyncio.sleep(_STALL_WINDOW_S)
+        await asyncio.to_thread(empty_page_cache, Path(member.spec.folder))
 
     def _io_cgroup(self, member: MemberContext) -> MemberCgroup:
         return MemberCgroup(member, "blkio" if self._tree.is_v1("blkio") else "io")
@@ -149,7 +173,7 @@ def _throttle_settings(device: str, size: int, operations: int) -> Limits:
     v1 = {f"blkio.throttle.{direction}_bps_device": f"{device} {size}" for direction in ("read", "write")}
     v1 |= {f"blkio.throttle.{direction}_iops_device": f"{device} {operations}" for direction in ("read", "write")}
     bps, iops = size or "max", operations or "max"
-    return {1: v1, 2: {"io.max": f"{device} rbps={bps} wbps={bps} riops={iops} wiops={iops}"}}
+    return {1: v1, 2: {"io.max": f"{device} rbps={bps} wbps={bps} riops={iops} wiops={iops}", "cgroup.freeze": "0"}}
 
 
 def _read_disk_counters(device: str) -> tuple[int, int, int, int]:

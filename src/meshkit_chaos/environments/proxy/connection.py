@@ -1,0 +1,192 @@
+"""A caller's socket joined with one to the service, and the faults that apply to any TCP protocol."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import struct
+from collections.abc import Callable, Sequence
+from enum import Enum, auto
+from typing import Final, cast
+
+from meshkit_chaos.environments.proxy.active_faults import ActiveFault, DelayLine, Headers, ProxyState, Treatment
+
+MAX_HELD_BYTES: Final = 2**20
+"""How much is held back for one socket before the proxy stops reading from it."""
+
+
+class End(Enum):
+    """How the other end stopped sending."""
+
+    CLOSED = auto()
+    RESET = auto()
+
+
+def reset_on_close(sock: socket.socket) -> None:
+    with contextlib.suppress(OSError):  # it may be closed already
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+
+class Side(asyncio.Protocol):
+    """One of the two sockets of a connection. What it reads goes to ``on_data`` and ``on_end``, which a protocol replaces."""
+
+    peer: Side
+    transport: asyncio.Transport
+
+    def __init__(self, connection: Connection, *, is_caller: bool) -> None:
+        self.on_data: Callable[[bytes], None] = self.forward
+        self.on_end: Callable[[End], None] = self.forward_end
+        self.delay_next: Sequence[ActiveFault] = ()
+        self.is_writable, self.is_lost = True, False
+        self.line = DelayLine[bytes | End](connection.state, self._deliver)
+        self._connection, self._state, self._is_caller = connection, connection.state, is_caller
+        self._early: list[bytes | End] | None = []
+        self._held_bytes = 0
+        self._has_ended = False
+        self._pauses: set[str] = set()
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self.transport = cast("asyncio.Transport", transport)
+
+    def start(self) -> None:
+        """Pass on what arrived while the other socket was not connected yet."""
+        early, self._early = self._early or [], None
+        for item in early:
+            self._receive(item)
+
+    def data_received(self, data: bytes) -> None:
+        if self._state.on_connections or self.delay_next or self.line.items or self._early is not None:
+            self._receive(data)
+        else:
+            self.on_data(data)
+
+    def eof_received(self) -> bool:
+        self._has_ended = True
+        self._receive(End.CLOSED)
+        return self.transport.can_write_eof()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self.is_writable, self.is_lost = False, True
+        self._connection.forget_if_lost()
+        if not self._connection.is_closed and (exc is not None or not self._has_ended):
+            self._receive(End.CLOSED if exc is None else End.RESET)
+
+    def _receive(self, item: bytes | End) -> None:
+        if self._early is not None:
+            self._early.append(item)
+            return
+        if isinstance(item, End):
+            self.line.put(item)
+            return
+        for fault in self._state.on_connections:
+            fault.seen += 1
+            if fault.rule.action in {"reset", "refuse"}:
+                fault.affected += 1
+                self._connection.reset()
+                if self._is_caller:  # nothing can be sent any more, but the requests in it are counted
+                    self.on_data(item)
+                self._state.on_change()
+                return
+        # Only the service's data is held back, so that requests are counted when they arrive.
+        delays = () if self._is_caller else (*self.delay_next, *self._state.on_connections)
+        self.delay_next = ()
+        self._held_bytes += len(item)
+        self.line.put(item, delays)
+        self.set_paused("held", paused=self._held_bytes > MAX_HELD_BYTES)
+
+    def _deliver(self, item: bytes | End) -> None:
+        if isinstance(item, End):
+            self.on_end(item)
+            return
+        self._held_bytes -= len(item)
+        self.set_paused("held", paused=self._held_bytes > MAX_HELD_BYTES)
+        self.on_data(item)
+
+    def write(self, data: bytes) -> None:
+        if self.is_writable and not self.transport.is_closing():
+            self.transport.write(data)
+
+    def forward(self, data: bytes) -> None:
+        self.peer.write(data)
+
+    def forward_end(self, end: End) -> None:
+        """Close the other socket in the same way. After a half-close, data can still flow in the other direction."""
+        if end is End.RESET:
+            self._connection.reset()
+        elif not (self.is_writable and self.transport.can_write_eof()):
+            self._connection.close()
+        elif self.peer.is_writable:
+            self.peer.is_writable = False
+            with contextlib.suppress(OSError):  # its own error follows
+                self.peer.transport.write_eof()
+
+    def pause_writing(self) -> None:
+        self.peer.set_paused("slow reader", paused=True)
+
+    def resume_writing(self) -> None:
+        self.peer.set_paused("slow reader", paused=False)
+
+    def set_paused(self, reason: str, *, paused: bool) -> None:
+        """Stop or resume reading for one reason. Reading resumes when no reason is left."""
+        if paused == (reason in self._pauses):
+            return
+        self._pauses ^= {reason}
+        if not self.transport.is_closing() and not self._has_ended:
+            (self.transport.pause_reading if self._pauses else self.transport.resume_reading)()
+
+
+class Connection:
+    """The two sockets of one caller. Without a protocol, bytes pass unchanged."""
+
+    def __init__(self, state: ProxyState, open_connections: set[Connection], *, is_counted: bool) -> None:
+        self.is_counted = is_counted
+        """Whether the connection itself was counted, in place of its first request."""
+        self.state, self._open = state, open_connections
+        self.is_closed = False
+        self.on_close: Callable[[], None] = lambda: None
+        self.caller = Side(self, is_caller=True)
+        self.renew_service()
+
+    def count_request(self, method: bytes, path: bytes, headers: Headers) -> Treatment:
+        """Count a request, and decide what happens to it."""
+        self.state.requests += not self.is_counted
+        self.is_counted = False
+        return self.state.treat(method, path, headers)
+
+    def renew_service(self) -> Side:
+        """Return a new, unconnected side for the service."""
+        self.service = Side(self, is_caller=False)
+        self.caller.peer, self.service.peer = self.service, self.caller
+        return self.service
+
+    def start(self) -> None:
+        """Begin to relay, once both sockets are connected."""
+        self._open.add(self)
+        self.forget_if_lost()
+        self.caller.start()
+        self.service.start()
+
+    def close(self) -> None:
+        """Close both sockets when what was written to them has been sent."""
+        self._stop()
+        self.caller.transport.close()
+        self.service.transport.close()
+
+    def reset(self) -> None:
+        self._stop()
+        for side in (self.caller, self.service):
+            if not side.is_lost:
+                if not side.transport.is_closing():
+                    reset_on_close(side.transport.get_extra_info("socket"))
+                side.transport.abort()
+
+    def forget_if_lost(self) -> None:
+        if self.caller.is_lost and self.service.is_lost:
+            self._open.discard(self)
+
+    def _stop(self) -> None:
+        self.is_closed = True
+        self.caller.line.discard()
+        self.service.line.discard()
+        self.on_close()

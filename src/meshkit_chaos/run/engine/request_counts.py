@@ -1,0 +1,20 @@
+"""Records the counters of an environment's proxies during a run."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Final
+
+from meshkit_chaos.environments.protocol import CountsRequests, Environment
+from meshkit_chaos.verdict.journal.events import RequestsCounted
+
+_INTERVAL_S: Final = 0.25
+
+
+async def record_request_counts(environment: Environment, record: Callable[[RequestsCounted], object]) -> None:
+    """Run until this is cancelled. A proxy that has died raises an error, which ends the run because its callers would fail."""
+    while isinstance(environment, CountsRequests) and (counts := await environment.count_requests()):
+        for count in counts:
+            record(count)
+        await asyncio.sleep(_INTERVAL_S)

@@ -1,0 +1,145 @@
+"""Tests of the faults that a proxy injects into any TCP protocol, on real sockets."""
+
+from __future__ import annotations
+
+import random
+import socket
+import threading
+import time
+
+import pytest
+from lab_runs import wait_for
+from running_proxy import HOST, free_port, is_silent, proxy_for, read_to_end, serving
+
+
+def echo(connection: socket.socket) -> None:
+    while data := connection.recv(2**16):
+        connection.sendall(data)
+
+
+@pytest.fixture
+def proxy(tmp_path):
+    with serving(echo) as port, proxy_for(port, tmp_path, "tcp") as running:
+        yield running
+
+
+def ping(connection: socket.socket) -> bytes:
+    connection.sendall(b"ping")
+    return connection.recv(4)
+
+
+@pytest.mark.parametrize("delayed", [False, True])
+def test_bytes_pass_unchanged_after_a_half_close(proxy, delayed) -> None:
+    """Several megabytes come back in order, also while they are delayed, and the connection is counted once."""
+    data = random.Random(1).randbytes(5 * 2**20)
+    with proxy.connect() as connection, proxy.fault("connection-delay" if delayed else "request-error", delay="20ms"):
+        sender = threading.Thread(target=lambda: (connection.sendall(data), connection.shutdown(socket.SHUT_WR)))
+        sender.start()
+        assert read_to_end(connection) == data
+        sender.join()
+    assert proxy.request().requests == 1
+
+
+def test_a_delay_applies_to_a_connection_that_was_open(proxy) -> None:
+    """A pooled connection is delayed by at least the delay."""
+    with proxy.connect() as connection:
+        assert ping(connection) == b"ping"
+        with proxy.fault("connection-delay", delay="200ms") as affected:
+            start = time.monotonic()
+            assert ping(connection) == b"ping"
+            assert time.monotonic() - start >= 0.2
+            assert affected() == 1
+
+
+@pytest.mark.parametrize(("kind", "parameters"), [("connection-hang", {}), ("connection-delay", {"delay": "1h"})])
+def test_the_revert_releases_what_was_held(proxy, kind, parameters) -> None:
+    """A new connection is accepted and gets no answer until the fault ends."""
+    with proxy.fault(kind, **parameters) as affected:
+        connection = proxy.connect()
+        connection.sendall(b"ping")
+        wait_for(affected, within=30, what="the effect")
+        assert is_silent(connection)
+    with connection:
+        assert connection.recv(4) == b"ping"
+
+
+def test_a_fault_ends_by_itself_at_its_deadline(proxy) -> None:
+    """Without a revert, the proxy lifts the fault."""
+    with proxy.connect() as connection, proxy.fault("connection-hang", lasting="100ms"):
+        assert ping(connection) == b"ping"
+        wait_for(lambda: not proxy.request().faults, within=30, what="the deadline")
+
+
+@pytest.mark.parametrize("kind", ["connection-hang", "connection-reset", "connection-refused"])
+def test_an_idle_connection_is_no_evidence(proxy, kind) -> None:
+    """A fault that meets no data has affected nothing."""
+    with proxy.connect() as connection:
+        assert ping(connection) == b"ping"
+        with proxy.fault(kind) as affected:
+            assert affected() == 0
+        assert ping(connection) == b"ping"
+
+
+def test_old_and_new_connections_are_reset(proxy) -> None:
+    """The caller gets a reset and not an orderly close."""
+    with proxy.connect() as old:
+        ping(old)
+        with proxy.fault("connection-reset") as affected, proxy.connect() as new:
+            for connection in (old, new):
+                with pytest.raises(ConnectionResetError):
+                    ping(connection)
+            assert affected() == 2
+
+
+def test_connections_are_refused_after_the_first_caller(proxy) -> None:
+    """The first caller proves the fault and is reset. Then the port is closed, for which the counters account."""
+    with proxy.connect() as used, proxy.connect() as idle:
+        ping(used), ping(idle)
+        closed_before = proxy.request().closed_ns
+        with proxy.fault("connection-refused") as affected:
+            with pytest.raises(ConnectionResetError):
+                ping(used)
+            with pytest.raises(ConnectionResetError):
+                idle.recv(1)
+            assert affected() == 1
+            with pytest.raises(ConnectionRefusedError):
+                proxy.connect()
+    assert proxy.request().closed_ns > closed_before
+    with proxy.connect() as connection:
+        assert ping(connection) == b"ping"
+
+
+def test_the_proxy_listens_only_while_its_service_does(tmp_path) -> None:
+    """A check that only connects must not succeed because of the proxy."""
+    port = free_port()
+    with proxy_for(port, tmp_path, "tcp", waits=False) as proxy:
+        wait_for(lambda: proxy.request().unreachable == "connection refused", within=30, what="the reason")
+        with pytest.raises(ConnectionRefusedError):
+            proxy.connect()
+        with serving(echo, port):
+            proxy.wait_until_listening()
+            with proxy.connect() as connection:
+                assert ping(connection) == b"ping"
+        with pytest.raises(ConnectionResetError), proxy.connect() as connection:
+            connection.recv(1)
+        assert proxy.request().unreachable
+        with pytest.raises(ConnectionRefusedError):
+            proxy.connect()
+
+
+def test_callers_from_other_networks_are_rejected(tmp_path) -> None:
+    """Only the networks that the proxy was started for are served and counted."""
+    with serving(echo) as port, proxy_for(port, tmp_path, "tcp", listen=(f"{HOST}/32",)) as proxy:
+        with pytest.raises(ConnectionResetError), socket.create_connection((HOST, proxy.port), 30, ("127.0.0.2", 0)) as other:
+            other.recv(1)
+        assert proxy.request().requests == 0
+
+
+@pytest.mark.parametrize("kind", ["connection-hang", "request-error"])
+def test_the_proxy_stops_reading_what_it_cannot_pass_on(proxy, kind) -> None:
+    """A sender is blocked long before 200 MB, whether a fault holds the data or the receiver does not read it."""
+    with proxy.connect() as connection, proxy.fault(kind):
+        connection.settimeout(0.5)
+        with pytest.raises(TimeoutError):  # noqa: PT012  # any of the writes can block
+            for _ in range(200):
+                connection.sendall(bytes(2**20))

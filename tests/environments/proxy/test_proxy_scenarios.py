@@ -1,0 +1,139 @@
+"""Tests of lint, plans and simulated runs with proxies."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+from meshkit_chaos.cli.app import run
+
+ENVIRONMENT = """
+version: 1
+name: shop
+kind: process
+members: [shop]
+ports: [http]
+command: [shop, "${proxy.api.host}:${proxy.api.port}"]
+dependencies:
+  - {name: api, command: [api], ports: [http]}
+  - {name: db, command: [db], ports: [sql, admin]}
+proxies:
+  api: {protocol: http}
+"""
+COMPOSE = """
+version: 1
+name: shop
+kind: compose
+compose: {files: [compose.yaml]}
+members: [shop, other]
+ports: {http: 80}
+dependencies: [{name: api, ports: {http: 80}}]
+proxies: {api: {protocol: http}}
+"""
+SCENARIOS = """
+version: 1
+environment: shop.yaml
+indicators:
+  up: {probe: {http: {url: "http://${member.host}:${member.port.http}/health"}}}
+scenarios:
+  - id: trial
+    title: A trial
+    steady_state: {for: 2s, indicators: [up]}
+    steps: [%s]
+    objectives: [%s]
+"""
+ERRORS = "{fault: request-error, target: {dependency: api}, hold: 4s}"
+GROWTH = "{amplification: api, at_most: 2}"
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+    def write(environment: str = ENVIRONMENT, step: str = ERRORS, objective: str = GROWTH) -> None:
+        Path("shop.yaml").write_text(environment, encoding="utf-8")
+        Path("chaos-scenarios.yaml").write_text(SCENARIOS % (step, objective), encoding="utf-8")
+
+    return write
+
+
+def with_proxy(proxy: str) -> str:
+    return f"{ENVIRONMENT}  {proxy}\n"
+
+
+BYPASSING = ENVIRONMENT.replace("${proxy.api.port}", "${dependency.api.port.http}")
+STAY = "{stay: up, during: hold}"
+MISTAKES = {
+    "unknown service": (with_proxy("dbs: {protocol: tcp}"), ERRORS, GROWTH),
+    "several ports": (with_proxy("db: {protocol: tcp}"), ERRORS, GROWTH),
+    "unknown port": (with_proxy("db: {protocol: tcp, port: sq}"), ERRORS, GROWTH),
+    "unknown caller": (with_proxy("db: {protocol: tcp, port: sql, direct: [shp]}"), ERRORS, GROWTH),
+    "https without certificates": (ENVIRONMENT.replace("protocol: http", "protocol: https"), ERRORS, GROWTH),
+    "bypass": (BYPASSING, ERRORS, GROWTH),
+    "no proxy": (ENVIRONMENT, ERRORS.replace("api", "db"), STAY),
+    "objective without a proxy": (ENVIRONMENT, ERRORS, GROWTH.replace("api", "db")),
+    "objective without a fault": (ENVIRONMENT, "{wait: 2s}", GROWTH),
+    "closed port": (ENVIRONMENT, ERRORS.replace("request-error", "connection-refused"), GROWTH),
+    "requests on tcp": (ENVIRONMENT.replace("protocol: http", "protocol: tcp"), ERRORS, GROWTH),
+    "status": (ENVIRONMENT, ERRORS.replace("hold", "with: {status: 200}, hold"), GROWTH),
+    "grpc status": (ENVIRONMENT, ERRORS.replace("hold", "with: {grpc_status: UNAVAILABLE}, hold"), GROWTH),
+    "method": (ENVIRONMENT, ERRORS.replace("hold", "with: {method: get}, hold"), GROWTH),
+    "lookahead": (ENVIRONMENT, ERRORS.replace("hold", "with: {path: '(?!a)'}, hold"), GROWTH),
+    "hidden certificate": (
+        ENVIRONMENT.replace("protocol: http", "protocol: https") + "certificates: {}\n",
+        "{fault: certificate-expired, target: {dependency: api}, hold: 4s}",
+        STAY,
+    ),
+    "hidden partition": (COMPOSE, "{fault: partition, target: {count: 1}, hold: 4s}", STAY),
+    "running project": (COMPOSE.replace("files: [compose.yaml]", "project: shop"), ERRORS, GROWTH),
+}
+
+
+@pytest.mark.parametrize("mistake", MISTAKES)
+def test_a_mistake_is_named(project, mistake, capsys, golden) -> None:
+    """Lint reports the place and a hint."""
+    project(*MISTAKES[mistake])
+    assert run(["lint", "shop.yaml", "chaos-scenarios.yaml"]) != 0
+    assert capsys.readouterr().out == golden
+
+
+def test_a_declared_direct_caller_is_accepted(project) -> None:
+    """Following the hint for a bypass gives a clean file."""
+    project(BYPASSING.replace("{protocol: http}", "{protocol: http, direct: [shop]}"))
+    assert run(["lint", "shop.yaml", "chaos-scenarios.yaml"]) == 0
+
+
+@pytest.mark.parametrize(
+    ("world", "verdict"),
+    [("{}", "pass"), ("{retry storm: {from: 1s, for: 500ms}}", "fail"), ("{retry storm: {after: revert, for: 500ms}}", "fail")],
+)
+def test_a_storm_during_or_after_the_fault_fails(project, world, verdict, capsys) -> None:
+    """The simulator counts requests, so that the objective can be tested."""
+    project()
+    tests = f"version: 1\nscenarios: chaos-scenarios.yaml\ntests: [{{scenario: trial, world: {world}, expect: {verdict}}}]"
+    Path("trial.test.yaml").write_text(tests, encoding="utf-8")
+    assert run(["test", "trial.test.yaml"]) == 0, capsys.readouterr().out
+
+
+def test_the_report_shows_the_requests_of_each_period(project) -> None:
+    """The chart has the counts, and the overview has the objective's factor."""
+    project(ENVIRONMENT.replace("kind: process", "kind: simulated"))
+    run(["run", "--out", "out"])
+    assert json.loads(Path("out/verdict.json").read_bytes())["runs"][0]["outcome"] == "completed"
+    page = Path("out/report.html").read_text(encoding="utf-8")
+    assert all(
+        re.search(f"{when} the fault: [0-9]+ requests in [^(]+.100.0 a second", page) for when in ("before", "during", "after")
+    )
+    assert "1.00 times the baseline" in page
+
+
+@pytest.mark.parametrize("steps", [ERRORS.replace("4s", "300ms"), ERRORS.replace("4s", "2m"), f"{ERRORS}, {{wait: 2m}}"])
+def test_a_storm_is_not_averaged_away(project, steps) -> None:
+    """Neither a short fault nor a long quiet time hides one that lasts 300 ms."""
+    project(step=steps, objective="{amplification: api, at_most: 1000}")
+    test = "{scenario: trial, world: {retry storm: {for: 300ms}}, expect: fail}"
+    Path("trial.test.yaml").write_text(f"version: 1\nscenarios: chaos-scenarios.yaml\ntests: [{test}]", encoding="utf-8")
+    assert run(["test", "trial.test.yaml"]) == 0

@@ -1,0 +1,140 @@
+"""Tests of whole runs with a proxy between real processes, which are those of examples/flaky-api."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import pytest
+from lab_runs import Sandbox, wait_for
+from test_lab_network import possible  # noqa: F401  # a fixture
+
+from meshkit_chaos.verdict.journal import events as ev
+
+pytestmark = pytest.mark.slow
+EXAMPLE = Path(__file__).parents[2] / "examples/flaky-api"
+NIGHTLY = pytest.mark.nightly
+
+
+@pytest.fixture
+def shop(corner: Sandbox) -> Sandbox:
+    shutil.copytree(EXAMPLE, corner.folder, dirs_exist_ok=True)
+    return corner
+
+
+def replace(shop: Sandbox, file: str, old: str, new: str) -> None:
+    text = (shop.folder / file).read_text(encoding="utf-8")
+    assert old in text
+    (shop.folder / file).write_text(text.replace(old, new), encoding="utf-8")
+
+
+def run_to_end(shop: Sandbox, scenario: str, *options: str) -> tuple[int, str]:
+    run = shop.run(scenario, *options)
+    code = run.ended(within=240)
+    assert not shop.left()
+    return code, " ".join((run.said() + run.printed()).split())
+
+
+@pytest.mark.parametrize(
+    ("scenario", "variable", "objective"),
+    [
+        pytest.param("occasional-errors", "attempts=1", "serve-prices", marks=NIGHTLY),
+        pytest.param("hanging-api", "timeout=unlimited", "serve-pages", marks=NIGHTLY),
+        ("constant-errors", "attempts=unlimited", "amplification-api"),
+    ],
+)
+def test_each_scenario_fails_one_weakness(shop: Sandbox, scenario, variable, objective) -> None:
+    """The example's README promises these failures. The robust service is in test_lab_examples."""
+    code, output = run_to_end(shop, scenario, "--var", variable)
+    assert code == 1, output
+    findings = json.loads((shop.folder / "out/verdict.json").read_bytes())["runs"][-1]["findings"]
+    assert [each["id"] for each in findings if each["verdict"] == "fail" and not each["informational"]] == [objective]
+
+
+@NIGHTLY
+def test_a_fault_that_meets_no_request_gives_no_pass(shop: Sandbox) -> None:
+    """The counters show that the filter matched nothing."""
+    replace(shop, "chaos-scenarios.yaml", "{status: 503}", "{path: ^/other}")
+    code, output = run_to_end(shop, "constant-errors")
+    assert code == 2
+    assert "the fault affected none of the" in output
+
+
+def test_a_caller_that_also_connects_directly_gives_no_pass(shop: Sandbox) -> None:
+    """A client learns the port behind the proxy at run time, where lint cannot see it."""
+    script = "import socket, sys, time; s = socket.create_connection(('127.0.0.1', open(sys.argv[1]).read())); time.sleep(999)"
+    client = json.dumps({"name": "batch", "command": ["python3", "-c", script, "${member.dir}/../api/port"]})
+    replace(
+        shop,
+        "shop.yaml",
+        "    ports: [http]\n",
+        f'    ports: [http]\n    files: {{port: "${{member.port.http}}"}}\nclients: [{client}]\n',
+    )
+    code, output = run_to_end(shop, "constant-errors")
+    assert code == 2
+    assert "batch connected to api directly" in output
+
+
+@NIGHTLY
+def test_an_unreachable_service_is_named(shop: Sandbox) -> None:
+    """The dependency listens on another port than the proxy's."""
+    replace(shop, "shop.yaml", "    ports: [http]\n", "    ports: [http, admin]\n")
+    replace(shop, "shop.yaml", "{protocol: http}", "{protocol: http, port: admin}")
+    replace(shop, "shop.yaml", '/"}}', '/"}, within: 3s}')
+    code, output = run_to_end(shop, "constant-errors")
+    assert code != 0
+    assert "the proxy of api cannot connect to its port 'admin' within 3s: connection refused" in output
+
+
+@NIGHTLY
+def test_a_proxy_that_dies_gives_no_verdict(shop: Sandbox) -> None:
+    """The failures that follow are not the system's."""
+    run = shop.run("occasional-errors")
+    run.reached(ev.EffectObserved)
+    os.kill(next(process.pid for process in shop.alive() if "proxy.server" in process.words), signal.SIGKILL)
+    run.ended(within=240)
+    assert run.verdict().verdict in {"invalid", "inconclusive"}
+    assert "the proxy of api is not running" in run.said()
+
+
+@NIGHTLY
+def test_a_proxy_works_in_an_isolated_network(shop: Sandbox, possible: None) -> None:  # noqa: F811  # the fixture
+    """The proxy runs in its service's namespace."""
+    for file in ("api.py", "shop.py"):
+        replace(shop, file, '"127.0.0.1"', '""')
+    replace(shop, "shop.yaml", "kind: process", "kind: process\nnetwork: isolated")
+    code, output = run_to_end(shop, "constant-errors")
+    assert code == 0, output
+
+
+def test_the_fault_ends_after_the_runner_is_killed(shop: Sandbox) -> None:
+    """In a persistent environment, the proxy outlives the runner, and the watchdog lifts the fault."""
+    replace(shop, "chaos-scenarios.yaml", "hold: 4s", "hold: 60s")
+    assert shop.command("env", "up", "shop.yaml", "--name", "kept", within=120)[0] == 0
+    try:
+        (state,) = shop.state.rglob("environment.json")
+        port = json.loads(state.read_bytes())["members"][0]["values"]["proxy.api.port"]
+
+        def status() -> int:
+            try:
+                with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}") as reply:
+                    return reply.status
+            except urllib.error.HTTPError as error:
+                with error:
+                    return error.code
+
+        run = shop.run("constant-errors", "--env", "kept")
+        run.reached(ev.EffectObserved)
+        assert status() == 503
+        run.strike()
+        run.ended()
+        wait_for(lambda: status() == 200, within=30, what="the end of the fault")
+        wait_for(lambda: not any(process.is_watchdog for process in shop.alive()), within=60, what="the watchdog's exit")
+    finally:
+        assert shop.command("env", "down", "kept")[0] == 0
+    assert not shop.left()
