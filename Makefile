@@ -1,4 +1,4 @@
-# Everything here sets itself up: Python 3.11+ and make are all that is needed.
+# Everything here sets itself up: Python 3.15 and make are all that is needed.
 PYTHON ?= python3
 VENV   ?= .venv
 OUT    ?= chaos-results/demo-$(shell date +%Y%m%d-%H%M%S)
@@ -74,15 +74,15 @@ golden: $(VENV)/.dev  ## Rewrite the golden files after a change of wording.
 	UPDATE_GOLDEN=1 $(BIN)/python -m pytest -q $(BY_FILE) --snapshot-update -m "golden and not slow" $(FILES)
 
 lock:  ## Pin all dependencies again (needs uv).
-	uv pip compile -q --universal --generate-hashes --python-version 3.11 --no-header --no-emit-index-url --no-annotate \
+	uv pip compile -q --universal --generate-hashes --python-version 3.15 --no-header --no-emit-index-url --no-annotate \
 	  pyproject.toml --extra lab -o requirements/lab.txt
-	uv pip compile -q --universal --generate-hashes --python-version 3.11 --no-header --no-emit-index-url --no-annotate \
+	uv pip compile -q --universal --generate-hashes --python-version 3.15 --no-header --no-emit-index-url --no-annotate \
 	  pyproject.toml --all-extras --group dev -c requirements/lab.txt -o requirements/dev.txt
-	uv pip compile -q --universal --generate-hashes --python-version 3.11 --no-header --no-emit-index-url --no-annotate \
+	uv pip compile -q --universal --generate-hashes --python-version 3.15 --no-header --no-emit-index-url --no-annotate \
 	  pyproject.toml --all-extras --group dev --group ci -c requirements/dev.txt -o requirements/ci.txt
-	echo hatchling | uv pip compile -q --universal --python-version 3.11 --no-header --no-emit-index-url --no-annotate \
+	echo hatchling | uv pip compile -q --universal --python-version 3.15 --no-header --no-emit-index-url --no-annotate \
 	  pyproject.toml - --all-extras -c requirements/dev.txt -o src/meshkit_chaos/ci/pipelines/constraints.txt
-	echo pip | uv pip compile -q --universal --generate-hashes --python-version 3.11 --no-header --no-emit-index-url --no-annotate \
+	echo pip | uv pip compile -q --universal --generate-hashes --python-version 3.15 --no-header --no-emit-index-url --no-annotate \
 	  - -o requirements/pip.txt
 
 clean:  ## Remove what make made. Results are left alone.
