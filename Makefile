@@ -64,7 +64,7 @@ bench: $(VENV)/.dev  ## Run the benchmarks.
 	$(BIN)/python bench/dashboard.py --pages 10
 
 docs: $(VENV)/.dev  ## Regenerate the reference pages.
-	$(BIN)/python docs/generate.py
+	$(BIN)/python scripts/docs/generate.py
 
 site: $(VENV)/.ci  ## Build the manual as a searchable site, in site/.
 	$(BIN)/mkdocs build --strict

@@ -1,8 +1,7 @@
 site_name: meshkit-chaos
 site_description: Chaos testing for clustered systems
 strict: true
-hooks: [docs/site_hooks.py]
-exclude_docs: "*.py"
+hooks: [scripts/docs/site_hooks.py]
 validation:
   omitted_files: warn
   anchors: warn
@@ -16,13 +15,13 @@ markdown_extensions:
   - toc: {permalink: true}
 
 nav:
-  - Get started: [index.md, tutorial.md, troubleshooting.md]
-  - Describe your system: [environments.md, compose-quickstart.md, containers.md, kubernetes.md, binaries.md]
-  - Write experiments: [scenarios.md, faults.md, network.md, request-faults.md, upgrades.md]
-  - Measure: [measuring.md, queries.md, prometheus.md, consistency.md, request-load.md, verdicts.md]
-  - Automate: [project-file.md, ci.md, ci-azure.md, ci-gitlab.md, ci-other.md, ci-jobs.md, ci-check.md, gate.md, history.md, operating.md]
-  - Follow up: [notifications.md, channels.md, dashboard.md, bisect.md]
-  - Use it from Python: [python-api.md, plugins.md]
+  - Get started: [index.md, start/first-verdict.md, start/troubleshooting.md]
+  - Describe your system: [systems/environments.md, systems/compose-quickstart.md, systems/containers.md, systems/kubernetes.md, systems/binaries.md]
+  - Write experiments: [experiments/scenarios.md, experiments/faults.md, experiments/network.md, experiments/request-faults.md, experiments/upgrades.md]
+  - Measure: [measure/measuring.md, measure/queries.md, measure/prometheus.md, measure/consistency.md, measure/request-load.md, measure/verdicts.md]
+  - Automate: [automate/project-file.md, automate/ci.md, automate/ci-azure.md, automate/ci-gitlab.md, automate/ci-other.md, automate/ci-jobs.md, automate/ci-check.md, automate/gate.md, automate/history.md, automate/operating.md]
+  - Follow up: [follow-up/notifications.md, follow-up/channels.md, follow-up/dashboard.md, follow-up/bisect.md]
+  - Use it from Python: [python/python-api.md, python/plugins.md]
   - Reference:
       - reference/cli.md
       - reference/exit-codes.md
@@ -41,4 +40,4 @@ nav:
       - reference/notification-rules.md
       - reference/journal.md
       - reference/python.md
-  - Background: [glossary.md, accuracy.md, design-choices.md, compatibility.md]
+  - Background: [background/glossary.md, background/accuracy.md, background/design-choices.md, background/compatibility.md]

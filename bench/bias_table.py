@@ -18,15 +18,15 @@ from meshkit_chaos.slo.promql.storage import Series, make_labels
 from meshkit_chaos.verdict.objectives.estimator import MeasuredInterval, Reading, RecoveryQuery, estimate_recovery
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS))
-from parts import part, with_part  # noqa: E402  # a script beside the pages, wherever this one is loaded from
+sys.path.append(str(DOCS.parent / "scripts/docs"))
+from parts import part, with_part  # noqa: E402  # needs the path above
 
 S = 10**9
 OUTAGE = 20 * S
 BEGAN = 1_000 * S
 PER_SECOND = 50
 PHASES = 15
-PAGE, MAKER = DOCS / "accuracy.md", "bench/bias_table.py"
+PAGE, MAKER = DOCS / "background/accuracy.md", "bench/bias_table.py"
 ROWS = (("rate", 300, 15), ("rate", 120, 15), ("rate", 60, 15), ("rate", 60, 1), ("rate", 10, 1), ("increase", 300, 15))
 
 

@@ -1,6 +1,6 @@
 """Measure how often a harmless fault is blamed for a system's own flapping, with and without control runs.
 
-``--write`` updates the tables in ``docs/accuracy.md``. Each run is a complete, seeded run in virtual time, so the tables are
+``--write`` updates the tables in ``docs/background/accuracy.md``. Each run is a complete, seeded run in virtual time, so the tables are
 the same on every machine. It takes a few minutes.
 """
 
@@ -24,11 +24,11 @@ from meshkit_chaos.verdict.repeats.invocation import SIGNIFICANCE_LEVEL, fisher_
 from meshkit_chaos.verdict.repeats.scenario import failure_probability
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS))
-from parts import part, with_part  # noqa: E402  # a script beside the pages, wherever this one is loaded from
+sys.path.append(str(DOCS.parent / "scripts/docs"))
+from parts import part, with_part  # noqa: E402  # needs the path above
 
 RUNS: Final = 300
-PAGE: Final = DOCS / "accuracy.md"
+PAGE: Final = DOCS / "background/accuracy.md"
 MAKER: Final = "bench/control_runs.py"
 FLAPS: Final = (0.01, 0.10, 0.40)
 PLANS: Final = (

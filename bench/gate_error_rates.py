@@ -1,6 +1,6 @@
 """Simulate how often the gate's comparisons block an unchanged build, and how often they detect a worse one.
 
-``--write`` updates the tables in ``docs/accuracy.md``. Every history is seeded, so the tables are the same on every machine. It
+``--write`` updates the tables in ``docs/background/accuracy.md``. Every history is seeded, so the tables are the same on every machine. It
 takes about a minute.
 """
 
@@ -21,11 +21,11 @@ from meshkit_chaos.history.trends.statistics import TimeInterval
 from meshkit_chaos.slo import Duration, Ratio
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS))
-from parts import part, with_part  # noqa: E402  # a script beside the pages, wherever this one is loaded from
+sys.path.append(str(DOCS.parent / "scripts/docs"))
+from parts import part, with_part  # noqa: E402  # needs the path above
 
 HISTORIES = 4_000
-PAGE, MAKER = DOCS / "accuracy.md", "bench/gate_error_rates.py"
+PAGE, MAKER = DOCS / "background/accuracy.md", "bench/gate_error_rates.py"
 MS = 10**6
 STRICT = Regression(
     false_alarms=Ratio(0.02),

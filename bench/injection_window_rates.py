@@ -1,6 +1,6 @@
 """Simulate what repeats, nightly runs and the gate detect in a cyclic system, with and without random injection offsets.
 
-``--write`` updates the tables in ``docs/accuracy.md``. Every system is seeded, so the tables are the same on every machine. It
+``--write`` updates the tables in ``docs/background/accuracy.md``. Every system is seeded, so the tables are the same on every machine. It
 takes about a minute.
 """
 
@@ -22,10 +22,10 @@ from meshkit_chaos.slo import Duration, Ratio
 from meshkit_chaos.verdict.repeats.scenario import failure_probability
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS))
-from parts import part, with_part  # noqa: E402  # a script beside the pages, wherever this one is loaded from
+sys.path.append(str(DOCS.parent / "scripts/docs"))
+from parts import part, with_part  # noqa: E402  # needs the path above
 
-PAGE, MAKER = DOCS / "accuracy.md", "bench/injection_window_rates.py"
+PAGE, MAKER = DOCS / "background/accuracy.md", "bench/injection_window_rates.py"
 SECOND = 10**9
 MESHES = 1_000
 MOST = 100

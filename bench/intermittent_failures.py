@@ -1,6 +1,6 @@
 """Simulate how nightly runs detect a defect that appears only at some injection offsets.
 
-``--write`` updates the tables in ``docs/accuracy.md``, in two minutes. A leader's lease is renewed when 3 s of it remain. After
+``--write`` updates the tables in ``docs/background/accuracy.md``, in two minutes. A leader's lease is renewed when 3 s of it remain. After
 a crash, the system has no leader until the lease has expired and a member notices. Each seeded history is evaluated by the
 dashboard's real change detection and by the real gate.
 """
@@ -27,10 +27,10 @@ from meshkit_chaos.slo import Duration
 from meshkit_chaos.verdict.model import VerdictName
 
 DOCS = Path(__file__).resolve().parents[1] / "docs"
-sys.path.append(str(DOCS))
-from parts import part, with_part  # noqa: E402  # a script beside the pages, wherever this one is loaded from
+sys.path.append(str(DOCS.parent / "scripts/docs"))
+from parts import part, with_part  # noqa: E402  # needs the path above
 
-PAGE, MAKER = DOCS / "accuracy.md", "bench/intermittent_failures.py"
+PAGE, MAKER = DOCS / "background/accuracy.md", "bench/intermittent_failures.py"
 SECOND = 10**9
 DAY = 86_400 * SECOND
 HISTORIES = 200

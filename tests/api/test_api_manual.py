@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-BLOCKS = re.findall(r"```python\n(.*?)```", (Path(__file__).parents[2] / "docs/python-api.md").read_text(), re.DOTALL)
+BLOCKS = re.findall(r"```python\n(.*?)```", (Path(__file__).parents[2] / "docs/python/python-api.md").read_text(), re.DOTALL)
 
 
 @pytest.mark.parametrize(

@@ -175,7 +175,7 @@ def test_interrupted_search_can_resume_on_another_machine(repository: MadeUpRepo
 
 def test_commands_and_table_in_the_manual_are_valid() -> None:
     """Every command line in the bisect guide parses, and so does its module table."""
-    page = (Path(__file__).parents[2] / "docs" / "bisect.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs" / "follow-up/bisect.md").read_text(encoding="utf-8")
     lines = re.findall(r"meshkit-chaos (bisect|compare|comment) (.*)", page)
     assert len(lines) >= 5
     for name, rest in lines:

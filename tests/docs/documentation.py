@@ -1,14 +1,11 @@
-"""Helpers for the documentation tests: pages, links, fenced code blocks and the reference generator."""
+"""Helpers for the documentation tests: pages, links and fenced code blocks."""
 
 from __future__ import annotations
 
-import importlib.util
 import re
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from types import ModuleType
 
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
@@ -84,15 +81,3 @@ def list_doc_pages() -> tuple[Page, ...]:
     examples = sorted((ROOT / "examples").glob("*/README.md"))
     packs = sorted((ROOT / "src/meshkit_chaos/packs").glob("*/README.md"))
     return tuple(Page(path) for path in (*(ROOT / name for name in TOP_LEVEL_PAGES), *folders, *examples, *packs))
-
-
-def load_docs_generator() -> ModuleType:
-    """Import ``docs/generate.py``, which is a script and not part of the package."""
-    if "docs_generate" not in sys.modules:
-        spec = importlib.util.spec_from_file_location("docs_generate", DOCS / "generate.py")
-        assert spec is not None
-        assert spec.loader is not None
-        module = importlib.util.module_from_spec(spec)
-        sys.modules["docs_generate"] = module
-        spec.loader.exec_module(module)
-    return sys.modules["docs_generate"]

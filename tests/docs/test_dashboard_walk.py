@@ -31,7 +31,7 @@ from meshkit_chaos.history.opening import open_history
 from meshkit_chaos.notify.outbox.table import Outbox
 
 pytestmark = [pytest.mark.nightly, pytest.mark.timeout(1200)]
-DASHBOARD_GUIDE = Page(DOCS / "dashboard.md")
+DASHBOARD_GUIDE = Page(DOCS / "follow-up/dashboard.md")
 
 
 class VisibleText(HTMLParser):

@@ -13,8 +13,9 @@ from pathlib import Path
 from typing import Any, get_args, get_type_hints
 
 import click
+import generate
 import pytest
-from documentation import DOCS, ROOT, Page, list_doc_pages, load_docs_generator
+from documentation import DOCS, ROOT, Page, list_doc_pages
 
 from meshkit_chaos.authoring.packs import find_pack
 from meshkit_chaos.base.errors import ChaosError
@@ -43,15 +44,15 @@ def read_reference_page(name: str) -> str:
 
 
 def test_generated_pages_are_current() -> None:
-    """Every reference page matches the code: ``python docs/generate.py --check`` exits with 0 and prints nothing."""
-    done = subprocess.run([sys.executable, DOCS / "generate.py", "--check"], capture_output=True, text=True, check=False)
+    """Every reference page matches the code: ``python scripts/docs/generate.py --check`` exits with 0 and prints nothing."""
+    done = subprocess.run([sys.executable, generate.__file__, "--check"], capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == (0, ""), done.stdout + done.stderr
 
 
 def test_every_command_and_option_is_documented() -> None:
     """Each command has a section that lists all its options, and each command that is not a group has an example."""
     page = read_reference_page("cli.md")
-    for path, command in load_docs_generator().commands():
+    for path, command in generate.commands():
         section = page.partition(f"## {path}\n")[2].partition("\n## ")[0]
         assert section, path
         for parameter in command.params:
@@ -78,7 +79,7 @@ def test_every_fault_and_function_is_documented() -> None:
 
 def test_glossary_terms_are_unique_and_used() -> None:
     """Each glossary term has one row and appears on another page of the manual."""
-    rows = re.findall(r"^\| ([^|]+) \| ", (DOCS / "glossary.md").read_text(encoding="utf-8"), re.MULTILINE)
+    rows = re.findall(r"^\| ([^|]+) \| ", (DOCS / "background/glossary.md").read_text(encoding="utf-8"), re.MULTILINE)
     words = [word.lower() for row in rows if row != "Term" for word in row.split(", ")]
     assert len(words) > 50
     assert len(words) == len(set(words))
@@ -163,8 +164,8 @@ def test_architecture_lists_packages_in_layer_order() -> None:
 
 
 def test_every_environment_kind_and_fault_is_in_the_manual() -> None:
-    """The environment, fault and network guides name every environment kind and every fault."""
-    guides = "".join(PAGES[f"docs/{name}.md"].text for name in ("environments", "faults", "network"))
+    """The guides to systems and experiments name every environment kind and every fault."""
+    guides = "".join(page.text for name, page in PAGES.items() if name.startswith(("docs/systems/", "docs/experiments/")))
     kinds = get_args(get_type_hints(EnvironmentDescription)["kind"])
     assert [name for name in (*kinds, *CATALOGUE) if f"`{name}`" not in guides] == []
 
@@ -191,13 +192,13 @@ def test_complete_yaml_examples_lint_clean() -> None:
             packs = re.findall(r"\$ meshkit-chaos init --mesh ([\w-]+)", PAGES[name].text)
             bases = {file: text for pack in packs for file, text in find_pack(pack).read_files().items()}
             bases |= {one.file: one.text for page, one in saved if page == name}
-            load = partial(load, read_base={f"docs/{file}": text.encode() for file, text in bases.items()}.get)
+            load = partial(load, read_base={f"{name.rpartition("/")[0]}/{file}": text.encode() for file, text in bases.items()}.get)
         assert load(block.text.encode(), path=f"{name}:{block.line}").problems == ()
 
 
 def test_environment_example_in_the_guide_is_valid() -> None:
     """The environment that the guide explains key by key loads without problems."""
-    block = next(block for block in PAGES["docs/environments.md"].blocks() if block.language == "yaml")
+    block = next(block for block in PAGES["docs/systems/environments.md"].blocks() if block.language == "yaml")
     assert "my-mesh" in block.text
     assert load_environment(block.text.encode(), path="my-mesh.yaml").problems == ()
 

@@ -26,10 +26,10 @@ RUNNABLE_PAGES = [
     page for page in list_doc_pages() if any(block.language == "console" and not block.slow for block in page.blocks())
 ]
 LAB_PAGES = [page for page in RUNNABLE_PAGES if any(block.lab for block in page.blocks())]
-ALWAYS_RUN_PAGES = {"docs/tutorial.md"}
+ALWAYS_RUN_PAGES = {"docs/start/first-verdict.md"}
 """The introductory pages, which every test run checks. The others take a second per command and are marked as slow."""
 
-EXACT_OUTPUT_PAGES = {"docs/tutorial.md"}
+EXACT_OUTPUT_PAGES = {"docs/start/first-verdict.md"}
 """The pages whose output readers compare with their screen line by line."""
 
 OUTPUT_SEPARATOR = "@@next@@"
@@ -126,7 +126,7 @@ def test_documented_lab_commands_print_documented_output(page: Page, tmp_path: P
 
 def test_the_tutorial_is_run() -> None:
     """The runnable pages include the tutorial, because an empty list would prove nothing."""
-    assert {*ALWAYS_RUN_PAGES, "docs/environments.md"} <= {page.name for page in RUNNABLE_PAGES}
+    assert {*ALWAYS_RUN_PAGES, "docs/systems/environments.md"} <= {page.name for page in RUNNABLE_PAGES}
 
 
 def test_a_wrong_page_is_noticed(tmp_path: Path) -> None:

@@ -15,15 +15,15 @@ from dashboard.browser import launch_chromium
 pytestmark = pytest.mark.slow
 
 SEARCHES = {
-    "SLO": "measuring",
-    "SLI": "measuring",
-    "experiment": "tutorial",
-    "retry": "scenarios",
-    "timeout": "scenarios",
-    "cgroup": "faults",
+    "SLO": "measure/measuring",
+    "SLI": "measure/measuring",
+    "experiment": "start/first-verdict",
+    "retry": "experiments/scenarios",
+    "timeout": "experiments/scenarios",
+    "cgroup": "experiments/faults",
     "exit code": "reference/exit-codes",
-    "flaky": "scenarios",
-    "rollback": "scenarios",
+    "flaky": "experiments/scenarios",
+    "rollback": "experiments/scenarios",
 }
 
 

@@ -22,7 +22,7 @@ from meshkit_chaos.environments.kinds.process.disk import disks_unavailable_reas
 
 EXAMPLE = ROOT / "examples" / "plugin"
 BLOCKS = [
-    *(block for block in Page(DOCS / "plugins.md").blocks() if block.file),
+    *(block for block in Page(DOCS / "python/plugins.md").blocks() if block.file),
     *(block for block in Page(ROOT / "CONTRIBUTING.md").blocks() if block.file == "test_my_fault.py"),
 ]
 CLUSTER = f"""
@@ -65,7 +65,6 @@ def run(*words, module="meshkit_chaos", code=0):
 
 def test_the_examples_import_only_public_names(monkeypatch):
     """Each name that the guide or the example package imports is in the Python reference."""
-    monkeypatch.syspath_prepend(DOCS)
     reference = import_module("python_page")
     public = {f"{module}.{name}" for module in reference.PUBLIC_MODULES for name in reference.public_names(module)}
     imported = {

@@ -1,6 +1,6 @@
 """The right verdict of an objective, computed from the true timeline of a run.
 
-This module imports nothing from the product. It restates the rules of ``docs/measuring.md`` and
+This module imports nothing from the product. It restates the rules of ``docs/measure/measuring.md`` and
 ``docs/reference/evaluation.md`` for continuous time, without samples. All times are seconds on one clock.
 """
 

@@ -86,7 +86,7 @@ BUILT = {"target", "native-build"}
 
 def documents() -> Iterator[Path]:
     """Yield the project's non-Python files: documentation, examples, configuration and CI files."""
-    for folder in ("docs", "examples", "decisions", ".github", ".ci"):
+    for folder in ("docs", "scripts", "examples", ".github", ".ci"):
         yield from (path for path in sorted((ROOT / folder).rglob("*")) if path.is_file() and not BUILT & set(path.parts))
     yield from (path for path in sorted(ROOT.iterdir()) if path.is_file() and path.name != ".git")
     yield from (path for path in sorted(PACKAGE.rglob("*")) if path.suffix in {".md", ".yaml", ".json", ".j2", ".html", ".css"})

@@ -45,7 +45,7 @@ def test_every_objective_type_is_registered_parsed_evaluated_and_written_back(fo
     assert json.loads(Path("out/verdict.json").read_text())["scenarios"][0]["objectives"]["it"] in {"pass", "fail"}
     rewritten = load_scenarios(scenario_to_yaml(scenario, environment=None).encode(), path="b").value
     assert rewritten.scenarios[0].objectives == scenario.objectives
-    assert f"`{form}`" in (ROOT / "docs/glossary.md").read_text()
+    assert f"`{form}`" in (ROOT / "docs/background/glossary.md").read_text()
     finding = next(one for one in json.loads(Path("out/verdict.json").read_text())["runs"][0]["findings"] if one["id"] == "it")
     assert (finding["share"] is not None) == (OBJECTIVE_TYPES[form].measures == "share")
     assert run(["run", "--control", "--out", "control"]) in {0, 1}
@@ -206,7 +206,7 @@ def test_the_manual_lists_every_fault_that_limits_containers():
     """A new limit must appear in the table of faults in containers."""
     names = [fault.kind for fault in PRESSURE_FAULTS if not RESOURCES.keys().isdisjoint(fault.pulls)]
     assert len(names) >= len(RESOURCES)
-    assert [name for name in names if f"`{name}`" not in (ROOT / "docs/containers.md").read_text()] == []
+    assert [name for name in names if f"`{name}`" not in (ROOT / "docs/systems/containers.md").read_text()] == []
 
 
 def test_no_code_compares_an_objective_type_or_a_platform_with_a_name():

@@ -1,4 +1,4 @@
-"""Prints the public names that docs/compatibility.md guarantees, one per line.
+"""Prints the public names that docs/background/compatibility.md guarantees, one per line.
 
 After adding a name, run ``python tests/public/surface.py > tests/public/names.txt``.
 """

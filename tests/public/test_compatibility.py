@@ -1,4 +1,4 @@
-"""Checks the guarantees of docs/compatibility.md for names and for programs."""
+"""Checks the guarantees of docs/background/compatibility.md for names and for programs."""
 
 import os
 import subprocess

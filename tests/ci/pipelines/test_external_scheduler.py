@@ -30,7 +30,7 @@ nightly: {trigger: nightly}
 
 def read_guide_script() -> str:
     """Return the `ci watch` script from the CI guide."""
-    page = (ROOT / "docs/ci.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/automate/ci.md").read_text(encoding="utf-8")
     (script,) = [text for text in re.findall(r"```shell\n(.*?)```", page, re.DOTALL) if "ci watch" in text]
     return str(script)
 

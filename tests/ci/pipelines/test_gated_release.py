@@ -77,7 +77,7 @@ def start_storage(kind, folder, servers):
 
 
 def guide_block(containing):
-    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/ci.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/automate/ci.md").read_text(), re.DOTALL)
     return parse_pipeline_yaml(next(block for block in blocks if containing in block))
 
 

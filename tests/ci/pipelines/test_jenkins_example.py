@@ -13,7 +13,7 @@ from starter_repository import StarterRepository
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
-PAGE = (ROOT / "docs/ci-other.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/automate/ci-other.md").read_text(encoding="utf-8")
 
 
 def run_stage(repository: StarterRepository, name: str, commit: str, **variables: str) -> subprocess.CompletedProcess[str]:

@@ -28,7 +28,7 @@ def extract_header_example(text: str) -> str:
 
 def extract_guide_examples() -> list[str]:
     """Return every workflow with a release job from the CI guide."""
-    page = (ROOT / "docs/ci.md").read_text()
+    page = (ROOT / "docs/automate/ci.md").read_text()
     return [text for text in re.findall(r"```yaml\n(.*?)```", page, re.DOTALL) if "  release:" in text]
 
 

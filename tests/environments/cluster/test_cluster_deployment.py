@@ -65,6 +65,6 @@ def test_the_jobs_script_leaves_nothing_and_exports_its_results(namespace, tmp_p
             os.kill(int(output_of("pgrep", "--parent", job.pid)), signal.SIGKILL)
     assert (job.returncode, system.find_leftovers()) == (137 if killed else 0, []), system.output
     (home := tmp_path / "home").mkdir()
-    (line,) = re.findall(r"logs job/meshkit-chaos \| (.*)", (ROOT / "docs" / "kubernetes.md").read_text())
+    (line,) = re.findall(r"logs job/meshkit-chaos \| (.*)", (ROOT / "docs" / "systems/kubernetes.md").read_text())
     script = f"cat ../output | {line} && meshkit-chaos history list --format json"
     assert "eu-1" in subprocess.run(["sh", "-c", script], cwd=home, env=env, check=True, capture_output=True, text=True).stdout

@@ -1,4 +1,4 @@
-# Runs meshkit-chaos in a cluster, as the service account from `meshkit-chaos env rbac`. See docs/kubernetes.md.
+# Runs meshkit-chaos in a cluster, as the service account from `meshkit-chaos env rbac`. See docs/systems/kubernetes.md.
 apiVersion: batch/v1
 kind: Job
 metadata: {name: meshkit-chaos}

@@ -306,7 +306,7 @@ def _build_rejection(status: int, why: str) -> Rejected:
             return Rejected(why=why, hint="the token or password is wrong, revoked or expired: replace it")
         case 403:
             return Rejected(
-                why=why, hint="the token lacks a permission: see docs/channels.md for the permissions that it needs"
+                why=why, hint="the token lacks a permission: see docs/follow-up/channels.md for the permissions that it needs"
             )
         case 404 | 410:
             return Rejected(why=why, hint="the channel's URL was not found: check the URL and the token's permissions")

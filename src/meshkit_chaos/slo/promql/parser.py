@@ -7,13 +7,12 @@ Text that is not PromQL, or that has no instant value, raises ``PromQLError``. A
 from __future__ import annotations
 
 import re
+import warnings
 from collections.abc import Callable
 from datetime import timedelta
 from difflib import get_close_matches
 from functools import lru_cache
 from typing import Any, Final, cast
-
-import promql_parser as library
 
 from meshkit_chaos.slo.promql.errors import GrafanaVariableError, PromQLError, UnsupportedPromQL
 from meshkit_chaos.slo.promql.label_regex import Pattern, PatternError
@@ -48,6 +47,10 @@ from meshkit_chaos.slo.promql.syntax_tree import (
     kind_of,
     walk,
 )
+
+# The extension defines a type slot twice, which is deprecated. Under `-W error`, as in many test suites, it would not load.
+with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+    import promql_parser as library
 
 _UNKNOWN_FUNCTION: Final = re.compile(r"unknown function with name '(.*)'")
 _ILLEGAL_PATTERN: Final = re.compile(r"illegal regex for (.*)", re.DOTALL)

@@ -258,7 +258,7 @@ class GitHub(CiPlatform):
         if host := _self_hosted_origin(repository):
             yield (
                 f"if {host} is a GitHub Enterprise Server, it supports neither these artifact actions nor `queue`, and has no "
-                "hosted runners; see docs/ci.md for the changes that it needs"
+                "hosted runners; see docs/automate/ci.md for the changes that it needs"
             )
 
 

@@ -135,7 +135,7 @@ def _lacks_extra(settings: PipelineSettings, extra: str) -> bool:
 # Missing or invalid YAML files are only mentioned, because `lint` reports the details.
 
 _MAX_CLUSTERS_IN_GIT: Final = 20
-"""The size up to which docs/operating.md recommends a history in git."""
+"""The size up to which docs/automate/operating.md recommends a history in git."""
 
 
 def list_setup_notes(platform: str, settings: PipelineSettings) -> Iterator[str]:
